@@ -50,7 +50,7 @@ busybox_rootfs() {
 busybox_tar() {
     have busybox || die "no busybox: scripts/setup.sh demo installs it"
     busybox_rootfs "$work/root"
-    # The same bytes each time, so that all Engines have the same layer, as after a pull.
+    # Make the tar reproducible, so that all Docker Engines get the same layer, as they would from a pull.
     tar -C "$work/root" --numeric-owner --sort=name --mtime="$(command -v busybox)" -cf "$work/busybox.tar" .
 }
 
@@ -146,13 +146,14 @@ case ${1:-} in
     debian-cc) debian_cc "${2:-longshore-demo/debian-cc:bookworm}" ;;
     debian-cc-files) debian_files ;;
     python) host_image python "${2:-python:3.11-slim}" 'CMD ["python"]' ;;
-    # Only Compose names a tag, and stops the server. Engine 20.10 refuses STOPSIGNAL in an import.
+    # Set STOPSIGNAL only if a tag is given, because Docker Engine 20.10 refuses it in an import. Only the Compose test
+    # gives a tag, and only that test stops the server.
     postgres)
         host_image postgres "${2:-postgres:15}" 'USER postgres' 'ENTRYPOINT ["entrypoint"]' 'CMD ["postgres"]' \
             ${2:+"STOPSIGNAL SIGINT"}
         ;;
     crane) host_image crane "${2:-alpine/crane:latest}" 'ENTRYPOINT ["crane"]' ;;
-    # A volume, because overlay2 does not work on an overlay.
+    # The image declares a volume for Docker's data, because overlay2 does not work on top of another overlay.
     docker)
         host_image docker "${2:-docker:dind}" 'VOLUME /var/lib/docker' 'ENTRYPOINT ["entrypoint"]' 'CMD ["dockerd"]'
         ;;

@@ -8,7 +8,7 @@
 #   bench.sh --rows rest [--runs N]     continues the last run of all rows
 #   bench.sh --list
 #
-# The rows run as root in a new network namespace, so the clients reach only its loopback.
+# The benchmarks run as root in a new network namespace, so the clients reach only its loopback.
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
 . "$(dirname "$0")/lib/common.sh"

@@ -55,7 +55,7 @@ inside() {
     # The fleets' state and spools must be on a disk, and /tmp may be in memory.
     mkdir -p "$chaos/tmp"
     export TMPDIR=$chaos/tmp LONGSHORE_CHAOS_CABLES=10.213
-    # Without a backtrace: the message of a failed row says enough.
+    # Turn backtraces off, because a failed test's message is enough.
     in_group env RUST_BACKTRACE=0 "$1"
 }
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Stops the services of this checkout's tests and demo, if their script was killed and could not. Those of other
-# checkouts stay.
+# Stops the services that this checkout's tests or demo left running because their script was killed. Does not touch the
+# services of other checkouts.
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
 . "$(dirname "$0")/lib/common.sh"

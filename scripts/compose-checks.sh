@@ -9,7 +9,7 @@ set -euo pipefail
 . "$(dirname "$0")/lib/checks.sh"
 
 [ $# = 2 ] || usage
-# It starts an Engine at Docker's usual paths: never on a real machine.
+# This script starts a Docker Engine at the default paths, so it must never run on a real machine.
 grep -qa debian-root.sh /proc/1/cmdline || die "only for debian-root.sh"
 dir=$1 mode=$2
 export PATH=$dir/bin:$PATH DOCKER_CONFIG=$dir/docker-config
@@ -23,7 +23,7 @@ in_grafana() { docker compose exec -T grafana "$@"; }
 
 # ---- checks ---------------------------------------------------------------------------
 
-# The chart names the command, and runs it as 10001 or as root.
+# The Helm chart sets the image's command, and runs it as user 10001 or as root.
 image_fits_the_chart() {
     local user version
     version=$(image '{{index .Config.Labels "org.opencontainers.image.version"}}')
@@ -54,7 +54,8 @@ fan_out_ran_supervised() {
     longshore --output json show last >"$dir/run.json"
     grep '"steps_settled":8' "$dir/run.json"
     [ "$(longshore --output json workers | wc -l)" = 2 ]
-    # Without a mount or a right, a worker still runs steps, but in slower ways.
+    # A worker that lacks a mount or a capability still runs steps, only more slowly. So check that containers are
+    # reused.
     grep '"parked":true' "$dir/run.json"
     docker compose logs worker-1 worker-2 >"$dir/workers.log"
     fails grep -E ' (WARN|ERROR) ' "$dir/workers.log"
@@ -94,7 +95,7 @@ rules_are_healthy() {
         "$(grep -c -- '- alert:' charts/longshore/files/alerts.yaml)" ]
 }
 
-# Follows the settings as Grafana's user, from its container.
+# Checks that the URL and the path in Grafana's settings work for Grafana's user, inside its container.
 grafana_files_lead_somewhere() {
     local url path
     url=$(in_grafana sed -n 's/^ *url: //p' /etc/grafana/provisioning/datasources/longshore.yaml)

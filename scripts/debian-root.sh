@@ -11,11 +11,11 @@ set -euo pipefail
 . "$(dirname "$0")/lib/apt.sh"
 
 packages=(docker.io docker-cli docker-registry rabbitmq-server iptables iproute2 procps busybox-static xz-utils bzip2)
-# No registry: systemd would start it. The checks of test-kernel.sh need jq.
+# The registry package is left out, because systemd would start it. The checks of test-kernel.sh need jq.
 bootable_packages=(linux-image-amd64 initramfs-tools systemd-sysv udev dbus kmod apparmor
     docker.io docker-cli rabbitmq-server iptables iproute2 procps busybox-static jq)
 
-# Not by debootstrap's --include, which resolves no alternatives.
+# Packages are not installed with debootstrap's --include, because it does not resolve alternative dependencies.
 install_debian() {
     local log=$debian.log
     say "installing Debian $suite into $debian (once; some minutes)"
@@ -31,7 +31,8 @@ install_debian() {
     echo "${packages[*]}" >"$debian.packages"
 }
 
-# Runs in new namespaces. Not chroot: a `docker exec` would find the machine's root in place of its container's.
+# Runs in new namespaces. chroot would not work, because `docker exec` would then see the machine's root directory
+# instead of its container's.
 enter() {
     local dir
     mount --bind "$debian" "$debian"
@@ -47,7 +48,7 @@ enter() {
     hash -r
     umount --lazy /mnt
     cd "$root"
-    # This shell stays process 1, and reaps what daemons leave.
+    # This shell remains process 1, and reaps the daemons' orphaned children.
     "$@"
 }
 

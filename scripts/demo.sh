@@ -14,7 +14,7 @@ cd "$root"
 demo=$target/demo
 services=$demo/services
 longshore=${LONGSHORE_TEST_BINARY:-$target/debug/longshore}
-# One for each checkout: their demos may use the same broker.
+# Each checkout has its own virtual host, because the demos of several checkouts may share a broker.
 vhost=longshore-demo-$(printf %s "$demo" | sha256sum | cut -c1-8)
 
 # ---- cleanup ----------------------------------------------------------------------
@@ -82,8 +82,8 @@ make_vhost() {
 
 # ---- fleet --------------------------------------------------------------------------------
 
-# start NAME ARGUMENTS...: starts a daemon in its own session. So only this script gets a Ctrl-C, and stops the fleet in
-# order. LONGSHORE_SERVICES marks it, so that services.sh finds it if this script is killed.
+# start NAME ARGUMENTS...: starts a daemon in its own session. So only this script gets a Ctrl-C, and stops the fleet
+# gracefully. LONGSHORE_SERVICES marks it, so that services.sh finds it if this script is killed.
 start() {
     local name=$1
     shift

@@ -3,7 +3,7 @@
 #
 #   fuzz.sh [SECONDS] [TARGET,...]     600 seconds for each by default; the targets are the folders of tests/fuzz/inputs
 #
-# What it learns stays in target/fuzz for the next call. An input that finds a bug belongs into tests/fuzz/inputs.
+# The corpus stays in target/fuzz for the next run. Add any input that reveals a bug to tests/fuzz/inputs.
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
 . "$(dirname "$0")/lib/common.sh"
@@ -30,7 +30,7 @@ if [ -d "$work/pipeline" ]; then
     done
 fi
 
-# A bug in the unpacking of archives must not have root's rights.
+# Do not fuzz as root, so that a bug in archive unpacking cannot act with root's permissions.
 as=()
 if [ "$(id -u)" = 0 ]; then
     chown -R nobody "$work"

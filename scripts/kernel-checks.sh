@@ -9,9 +9,9 @@ set -euo pipefail
 . "$(dirname "$0")/lib/checks.sh"
 
 [ $# = 1 ] || usage
-# It adds users and starts units: never on a real machine.
+# This script adds users and starts systemd units, so it must never run on a real machine.
 [ "$(findmnt --noheadings --output FSTYPE "$1")" = 9p ] || die "only for test-kernel.sh"
-# On the guest's own disk, since the share has the owners and modes of the host.
+# Work on the guest's own disk, because files in the shared directory have the host's owners and modes.
 share=$1 dir=/var/log/checks checkout=/opt/checkout
 units=(longshore-{coordinator,worker})
 
@@ -20,7 +20,7 @@ keep_logs() {
     cp "$dir"/* "$share"
 }
 
-# As the Debian package does.
+# Installs Longshore in the same way as the Debian package does.
 install_longshore() {
     install "$share/longshore" /usr/bin
     install -m 644 "$root"/deploy/systemd/*.service /usr/lib/systemd/system
@@ -29,7 +29,7 @@ install_longshore() {
     systemctl daemon-reload
 }
 
-# ended_cleanly LOG: without a warning, and no container is left.
+# ended_cleanly LOG: checks that LOG has no warning, and that no container is left.
 ended_cleanly() {
     local left
     grep . "$1"
@@ -44,24 +44,25 @@ is_stock() {
     [ "$(stat --file-system --format %T /sys/fs/cgroup)" = cgroup2fs ]
     [ "$(docker info --format '{{.CgroupVersion}} {{.CgroupDriver}}')" = '2 systemd' ]
     grep -x 'docker-default (enforce)' /sys/kernel/security/apparmor/profiles
-    # The limit that Longshore's containers must not have.
+    # Plain Docker containers get a default process limit here. Longshore's containers must not get it.
     prints '^[0-9]{3,5}$' docker run --rm --network none busybox:latest cat /sys/fs/cgroup/pids.max
 }
 
-# docker-default denies every mount. The kernel logs in order, so all earlier denials are there when this one is.
+# As a control, this tries a mount, which the AppArmor profile docker-default always denies. The kernel logs in order,
+# so once that denial is in the log, all earlier ones are too.
 only_the_control_is_denied() {
     fails docker run --rm --network none --cap-add SYS_ADMIN busybox:latest mount -t tmpfs control /home/tester
     await 60 "the control's denial" prints '"DENIED".*profile="docker-default".*srcname="control"' dmesg
     dmesg >"$dir/kernel.log"
     fails grep -P 'apparmor="DENIED"(?!.*srcname="control")' "$dir/kernel.log"
-    # The log is whole.
+    # Check that the log reaches back to the boot.
     grep 'Linux version' "$dir/kernel.log"
     fails grep -E 'callbacks suppressed|audit_lost=' "$dir/kernel.log"
 }
 
 # ---- as root, under the units ---------------------------------------------------------
 
-# With their settings as installed, and the key that those offer.
+# Starts the systemd units with their installed settings, after enabling the secrets key that is commented out there.
 start_units() {
     head -c 32 /dev/urandom | install -o longshore -m 400 /dev/stdin /etc/longshore/secrets.key
     sed -i 's/^#\(LONGSHORE_SECRETS_KEY=\)/\1/' /etc/longshore/coordinator.env
@@ -77,7 +78,8 @@ worker_drains() {
     start_waiting_step
     systemctl stop --no-block longshore-worker
     await 120 "the drain" prints 'stopping when the running' units_log
-    # Not by `docker exec`: a supervisor that ends kills all in its container, and AppArmor denies that signal to runc.
+    # Do not use `docker exec`. A supervisor that exits kills every process in its container, and AppArmor would deny
+    # that signal to runc.
     container=$(docker ps --format '{{.Names}}' | grep -vF .net.)
     touch "/proc/$(docker inspect --format '{{.State.Pid}}' "$container")/root/go"
     waiting_step_passed_at_once

@@ -14,7 +14,8 @@ mib=$((1 << 20))
 
 submit() { longshore submit "$root/tests/kernel/$1.yaml"; }
 
-# ends_with CODE: waits for the last run. A second attempt would hide a fault of the first.
+# ends_with CODE: waits for the last run and checks its exit code. No step may have a second attempt, which would hide a
+# fault in the first.
 ends_with() {
     local rc=0
     timeout 600 longshore watch last || rc=$?
@@ -23,11 +24,11 @@ ends_with() {
     jq --exit-status 'all(.steps[]; (.attempts | length) == 1 and (.remakes | length) == 0)' "$dir/run.json"
 }
 
-# field STEP PATH: prints that of the last run, and fails if it is missing.
+# field STEP PATH: prints the JSON field PATH of STEP in the last run, and fails if it is missing.
 field() { jq --exit-status --raw-output --arg step "$1" ".steps[] | select(.step == \$step) | $2" "$dir/run.json"; }
 value() { field "$1" ".outputs.values.$2"; }
 
-# containers STEP...: prints in how many these ran.
+# containers STEP...: prints how many different containers these steps ran in.
 containers() {
     local step all=''
     for step; do all+=$(field "$step" '.attempts[0].container')$'\n' || return; done
@@ -49,7 +50,8 @@ fan_out() {
     submit fan-out
     ends_with 0
     for n in 1 2 3 4; do [ "$(value "child[n=$n]" files)" = "$n parent" ]; done
-    # The worker's unit must leave root the right to read a container's layers. A user's worker starts a viewer.
+    # The worker's systemd unit must let root read a container's layers. An unprivileged worker reads them through a
+    # helper container.
     used=$(containers 'child[n='{1,2,3,4}']')
     [ "$used" -lt 4 ]
 }
@@ -63,9 +65,9 @@ memory_kill() {
     [ "$(containers survives fails)" = 1 ]
 }
 
-# Each has pids.max, memory.max, memory.swap.max and cpu.max.
+# Each step reports pids.max, memory.max, memory.swap.max and cpu.max.
 limits() {
-    # The Engine cannot take a memory limit back, so the worker raises it beyond any memory.
+    # The Docker Engine cannot remove a memory limit, so the worker raises it to more than any machine has.
     local exbibyte=$((1 << 60))
     submit limits
     ends_with 0
@@ -84,7 +86,7 @@ limits() {
     [ "$(value none-reused limits)" = "$share $exbibyte $exbibyte max 100000" ]
 }
 
-# uses STEP FIELD LEAST MOST: in MiB.
+# uses STEP FIELD LEAST MOST: checks that the step's usage FIELD is between LEAST and MOST MiB.
 uses() {
     local bytes
     bytes=$(field "$1" ".attempts[0].usage.$2")

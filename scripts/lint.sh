@@ -53,7 +53,8 @@ one_build() {
     echo 'features: the same for the binary and the tests of each crate'
 }
 
-# Checks that the coordinator's front ends stay siblings, and that HTTP stays out of the layers below them.
+# Checks that the coordinator's front ends do not depend on each other, and that HTTP stays out of the layers below
+# them.
 layers() {
     local crate forbidden below
     while read -r crate forbidden; do
@@ -73,8 +74,8 @@ END
     echo 'layers: no front end imports another'
 }
 
-# Checks that `make test-sim` can still break the rules on purpose. Without fuzz: a hunk whose surroundings have changed
-# may no longer compile.
+# Checks that the patch with which `make test-sim` breaks rules on purpose still applies. No fuzz is allowed, because a
+# hunk whose context has changed may no longer compile.
 breaches_apply() {
     patch --dry-run --force --fuzz 0 --quiet --strip 1 <tests/sim/breaches.patch &&
         echo 'tests/sim/breaches.patch: fits'
@@ -100,7 +101,7 @@ simulated_sources() {
 set -x
 cargo fmt --all --check
 cargo clippy --workspace --all-targets --locked -- -D warnings
-# The one crate that is another without the simulator's feature.
+# Check this crate again on its own, because it is the only one whose code differs without the simulator's feature.
 cargo clippy --package longshore-protocol --all-targets --locked -- -D warnings
 shellcheck -x -a scripts/*.sh .ci/run ./*/tests/*/make.sh tests/web/*/record.sh coordinator/sandboxes/src/scripts/*.sh
 biome ci --error-on-warnings

@@ -9,7 +9,7 @@ set -euo pipefail
 . "$(dirname "$0")/lib/checks.sh"
 
 [ $# = 1 ] || usage
-# It installs packages and starts a broker: never on a real machine.
+# This script installs packages and starts a broker, so it must never run on a real machine.
 grep -qa debian-root.sh /proc/1/cmdline || die "only for debian-root.sh"
 dir=$1
 
@@ -29,14 +29,14 @@ export -f sudo
 
 page() { (cd "$dir/dist" && run_section "$root/docs/guides/install.md" "$1"); }
 
-# demo BINARY: on the broker and the Engine that run here.
+# demo BINARY: runs the demo with the broker and the Docker Engine that are already running here.
 demo() { CARGO_TARGET_DIR=$dir LONGSHORE_TEST_BINARY=$1 "$root/scripts/demo.sh"; }
 
 # ---- what systemd would do -------------------------------------------------------------
 
 setting() { sed -n "s/^$2=//p" "/usr/lib/systemd/system/longshore-$1.service"; }
 
-# start_unit NAME: with its command line, settings, user, capabilities and state directory.
+# start_unit NAME: starts the unit's process with its command line, settings, user, capabilities and state directory.
 start_unit() {
     local user capabilities=-all capability
     local -a variables command
@@ -88,10 +88,10 @@ purge_keeps_the_state() {
 # ---- in order -------------------------------------------------------------------------
 
 protect_debian
-# There is no network to get them from.
+# Skip recommended packages, because there is no network to download them from.
 echo 'APT::Install-Recommends "false";' >/etc/apt/apt.conf.d/no-recommends
 engine_start overlay2
-# As Debian sets it up: the packaged settings must fit that.
+# Run RabbitMQ with Debian's default configuration, with which Longshore's packaged settings must work.
 rabbitmq-server >"$dir/rabbitmq.log" 2>&1 &
 "$root/scripts/base-image.sh" busybox
 await 300 RabbitMQ listening 5672

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# For test-platforms.sh, in the newer Debian: what the Engine's image store takes for the calls that a worker weighs
-# against each other (docs/internals/decisions/snapshots.md). Prints medians of five.
+# test-platforms.sh runs this in the newer Debian. It times the image store operations between which a worker chooses
+# (docs/internals/decisions/snapshots.md), and prints the median of five runs.
 #
 #   platform-costs.sh DIR NAME     with DOCKER_STORE
 set -euo pipefail
@@ -14,8 +14,8 @@ debian=longshore-demo/debian-cc:bookworm
 
 stop() { "$root/scripts/services.sh" down "$dir/services"; }
 
-# measure WHAT ACTION IMAGE MB: times the action on containers that have written so much. Each is new, because a store
-# need not write a layer that it has.
+# measure WHAT ACTION IMAGE MB: times ACTION on containers that have written MB megabytes. Each run uses a new
+# container, because an image store can skip a layer that it already has.
 measure() {
     local what=$1 container began
     for _ in 1 2 3 4 5; do
@@ -26,7 +26,7 @@ measure() {
     done | sort -n | sed -n "3s/.*/$name, $DOCKER_STORE, $what: & ms/p"
 }
 
-# written IMAGE MB: prints a container that has written so much. Half of it can be compressed.
+# written IMAGE MB: creates a container that writes MB megabytes, half of them compressible, and prints its id.
 written() {
     local container
     container=$(docker_cli create --network none "$1" \

@@ -19,14 +19,14 @@ stop() {
     "$root/scripts/services.sh" down "$dir/services"
 }
 
-# ticks PID...: their time with that of their ended children, in clock ticks.
+# ticks PID...: prints the CPU time of these processes and their exited children, in clock ticks.
 ticks() {
     local pid
     # The command's name may have spaces. Fields 14 to 17 are the 12th to 15th after it.
     for pid; do sed 's/.*) //' "/proc/$pid/stat"; done | awk '{ sum += $12 + $13 + $14 + $15 } END { print sum }'
 }
 
-# These namespaces have no other Engine.
+# No other Docker Engine runs in these namespaces.
 engine_ticks() {
     # shellcheck disable=SC2046  # a list of numbers
     ticks $(pgrep '^(dockerd|containerd)')

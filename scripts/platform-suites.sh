@@ -17,8 +17,8 @@ stop() { "$root/scripts/services.sh" down "$services"; }
 
 version() { dpkg-query -W -f '${Version}' "$1" | sed 's/^[0-9]*://; s/[-+~].*//'; }
 
-# Prints the containers and images of both Engines. Not the images that are meant to stay: those that the tests start
-# from, and the empty ones by which workers recognise their Engine and hold namespaces.
+# Prints the containers and images of both Engines. Leaves out the images that are meant to stay: those that the tests
+# start from, and the empty ones by which workers recognise their Engine and hold namespaces.
 inventory() {
     local engine
     for engine in "$LONGSHORE_TEST_DOCKER_1" "$LONGSHORE_TEST_DOCKER_2"; do
@@ -49,9 +49,9 @@ run_program() {
     [ ${#names[@]} -gt 0 ] || die "$2 has no tests in $suite"
     log=$logs/$suite.log
     say "$name: $suite"
-    # More threads than processors: most tests wait.
+    # Use more threads than CPUs, because most tests spend their time waiting.
     if ! (cd "$root/$1" && "$2" --test-threads 3 --exact "${names[@]}") >"$log" 2>&1 </dev/null; then
-        # A program that crashed names no test.
+        # A test program that crashed reports no failed test, so count one failure.
         failed=$(grep -c '^test .* FAILED$' "$log") || failed=1
         sed -n '/^failures:$/,$p' "$log" | tail -n 100 >&2
     fi
@@ -92,7 +92,7 @@ done
 DOCKER_HOST=$LONGSHORE_TEST_DOCKER_1 "$root/scripts/base-image.sh" debian-cc
 inventory >"$logs/before"
 
-# Flattened once: the containerd store takes several times as long for each step.
+# Shorten the chain so that it is flattened only once. Each step takes several times as long with the containerd store.
 export LONGSHORE_CHAIN_STEPS=110
 while read -r crate program module <&3; do run_program "$crate" "$program" "$module" 3<&-; done 3<"$dir/programs"
 run_devices

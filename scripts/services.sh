@@ -39,7 +39,7 @@ set -euo pipefail
 
 up() {
     lock
-    # For a Ctrl-C before everything is up.
+    # Clean up if the user presses Ctrl-C before all services are up.
     trap 'remove_all; unlock_and_remove; exit 130' INT TERM HUP
     if ! is_up; then
         remove_all
@@ -142,7 +142,7 @@ write_env() {
 kill_one() {
     kill -KILL "$(pid_of "$1")"
     while alive "$1"; do sleep 0.05; done
-    # Its children end a moment later.
+    # Postgres's child processes exit a moment after the main process.
     if [ "$1" = postgres ]; then await 30 "the end of postgres" postgres_gone; fi
 }
 

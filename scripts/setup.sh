@@ -56,7 +56,7 @@ gitea_version=1.25.5
 kubernetes_version=1.34.3
 etcd_version=3.4.16
 helm_version=v3.19.0
-# The newest version that Go before 1.21 can build. Debian 12 has such a Go, which cannot download a toolchain.
+# The newest helm version that Go before 1.21 can build. Debian 12 has such a Go, which cannot download a toolchain.
 helm_version_old_go=v3.11.3
 
 # ---- what is missing -------------------------------------------------------------
@@ -155,7 +155,8 @@ apt_get() {
         apt-get -q -o Dpkg::Use-Pty=0 -o DPkg::Lock::Timeout=300 "$@" </dev/null
 }
 
-# By default apt succeeds if it cannot get a list, hence the option. No option makes it wait for the lock of the lists.
+# By default, apt succeeds even if it cannot download a package list, so an option turns that into an error. apt has no
+# option to wait for the lock on the lists.
 update_lists() {
     local until=$((SECONDS + 300)) tries=3 output
     until output=$(apt_get -o APT::Update::Error-Mode=any update 2>&1 >/dev/null); do
@@ -179,7 +180,7 @@ available() {
     done
 }
 
-# In a subshell, for a turn of its own: all profiles share apt.
+# Runs in a subshell, so that it can take a separate lock for apt, which all profiles share.
 install_packages() (
     epmd_before=''
     [ $# -gt 0 ] || exit 0
@@ -218,20 +219,21 @@ install_cargo_deny() {
         from_crates cargo-deny "$cargo_deny_version"
 }
 
-# Unoptimised: it only starts processes.
+# nextest is built without optimisation, because it only starts processes.
 install_nextest() {
     have cargo-nextest || from_conda cargo-nextest "$nextest_version" cargo-nextest ||
         from_crates cargo-nextest "$nextest_version" --debug
 }
 
-# Unoptimised, and with the program xz in place of a library: it only packs a few files.
+# cargo-deb only packs a few files, so it is built without optimisation, and uses the xz program instead of a library.
 install_cargo_deb() {
     # shellcheck disable=SC2046  # a list of package names
     install_packages $(printf '%s\n' 'have dpkg-shlibdeps | dpkg-dev' 'have xz | xz-utils' | missing_packages)
     have cargo-deb || from_crates cargo-deb "$cargo_deb_version" --debug --no-default-features
 }
 
-# Those of Debian sid, whose Engine they will talk to. They need nothing of it but its C library.
+# Installs the plugins from Debian sid, because they will talk to sid's Docker Engine. Their only dependency there is
+# the C library.
 install_docker_plugins() {
     local dir=$cache/docker-plugins package
     if [ -d "$dir" ]; then return; fi
@@ -263,7 +265,7 @@ helm_for_go() {
     if [ "${version%%.*}" -ge 21 ]; then echo "$helm_version"; else echo "$helm_version_old_go"; fi
 }
 
-# docs/internals/decisions/dependencies.md
+# See docs/internals/decisions/dependencies.md for how helm is obtained.
 install_helm() {
     if have helm || [ -x "$cache/bin/helm" ]; then return; fi
     if from_conda kubernetes-helm "${helm_version#v}" helm; then return; fi
@@ -272,7 +274,7 @@ install_helm() {
     GOBIN=$cache/bin GOFLAGS=-trimpath go install "helm.sh/helm/v3/cmd/helm@$(helm_for_go)"
 }
 
-# Debian has no API server, and `go install` cannot build one.
+# Debian has no Kubernetes API server, and `go install` cannot build one.
 install_kubernetes() {
     local dir=$cache/kubernetes programs=(etcd kube-apiserver kube-controller-manager kubectl)
     if PATH=$dir/bin:$PATH hash "${programs[@]}" 2>/dev/null; then return; fi
@@ -283,14 +285,15 @@ install_kubernetes() {
         kubernetes-{server,client}="$kubernetes_version" "etcd=$etcd_version" >/dev/null
 }
 
-# Debian has none, and `go install` would build one without its pages.
+# Debian does not package Gitea, and `go install` would build it without its web pages.
 install_gitea() (
     take_turn gitea
     have gitea || [ -x "$cache/bin/gitea" ] || from_conda gitea "$gitea_version" gitea ||
         die "needs gitea in the PATH (https://about.gitea.com/products/gitea/), or micromamba, to install it from conda-forge"
 )
 
-# The description of its API and the examples of its deliveries. Each package has 400 MB of other versions.
+# Downloads GitHub's API description and its example webhook deliveries. Each package also contains 400 MB for other
+# versions.
 download_github() {
     local dir=$cache/github
     if [ -d "$dir" ]; then return; fi
@@ -345,12 +348,13 @@ download_ci_packages() {
     mv "$dir.new" "$dir"
 }
 
-# install_human_eval [all]: tests read the tasks from the wheel. With `all`, the package and pandas are installed too: the
-# fleet's rows compare with its estimate of pass@k.
+# install_human_eval [all]: tests read the tasks from the wheel. With `all`, the package and pandas are installed too:
+# the fleet tests compare their results with the package's estimate of pass@k.
 install_human_eval() (
     local venv=$cache/human-eval package=human-eval==$human_eval_version
     local -a quiet=(--quiet --disable-pip-version-check)
-    # Two profiles need it. In a subshell, so that the profile's own turn goes on.
+    # Two profiles install this, so it has its own lock. The function runs in a subshell, so that the profile's lock
+    # stays held.
     take_turn human-eval
     if [ ! -f "$venv/human-eval.whl" ]; then
         say "downloading $package from PyPI into $venv"
@@ -374,7 +378,7 @@ install_python_packages() {
     cp "$wanted" "$venv/wanted"
 }
 
-# It needs a newer Python than Debian 12 has.
+# Harbor needs a newer Python than Debian 12 has.
 install_harbor() {
     local python
     for python in python3 python3.1{2,3,4} "$cache/python-3.12/bin/python3"; do
@@ -396,7 +400,7 @@ install_javascript_sdk() {
     npm install --silent --no-audit --no-fund --prefix "$dir" "e2b@$version"
 }
 
-# They check the page's scripts and the tests in Python.
+# These linters check the web UI's JavaScript and the Python tests.
 install_web_linters() {
     local dir=$cache/linters-$biome_version-$ruff_version
     if [ "$cache/bin/ruff" -ef "$dir/bin/ruff" ]; then return; fi

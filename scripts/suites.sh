@@ -10,8 +10,8 @@ set -euo pipefail
 . "$(dirname "$0")/lib/common.sh"
 cd "$root"
 
-# Each line is a suite, and its arguments for make. It begins with its lane: "-" runs first, then the others side by
-# side. Their suites mostly wait. A name means the same in both tiers.
+# Each line has a lane, a suite's name, and the suite's arguments for make. Lane "-" runs first. The other lanes then
+# run concurrently, because their suites mostly wait. A suite's name means the same in the `short` and `all` tiers.
 short() {
     cat <<'END'
 - lint             lint
@@ -51,20 +51,20 @@ all() {
 END
 }
 
-# Names the sources: the commit's files, and the changes to them. Not the pages of figures, which a run
-# writes. Outside a repository, each call has a new name.
+# Prints an id for the current sources: the commit's files plus uncommitted changes. Leaves out the documentation pages
+# that test runs write. Outside a Git repository, each call prints a new id.
 sources() {
     local files=(-- . ':!docs/'{internals/{chaos,benchmarks},reference/benchmarks}.md)
     if git rev-parse 2>/dev/null; then git ls-files --stage "${files[@]}" && git diff "${files[@]}"; else date +%s%N; fi |
         sha256sum | cut -c1-12
 }
 
-# run SUITE ARGUMENTS...: records its result and seconds.
+# run SUITE ARGUMENTS...: runs a suite, and records its result and duration.
 run() {
     local suite=$1 began=$SECONDS result=passed
     shift
     say "make $*"
-    # Without the flags of the make that called this: its ROWS would reach every suite.
+    # Clear the calling make's flags, or its ROWS would apply to every suite.
     env -u MAKEFLAGS -u ROWS -u SEED make --no-print-directory "$@" </dev/null 2>&1 | tee "$results/$suite.log" || result=FAILED
     echo "$result $((SECONDS - began))" >"$results/$suite"
 }
@@ -79,7 +79,7 @@ is_selected() {
     esac
 }
 
-# run_lane LANE: its suites one after the other.
+# run_lane LANE: runs the suites of one lane, one after the other.
 run_lane() {
     local lane suite arguments
     while read -r lane suite arguments; do
@@ -88,8 +88,8 @@ run_lane() {
     done < <("$tier")
 }
 
-# beside NAME COMMAND...: starts it in a process group of its own, which `interrupt` ends. Its output is printed when it
-# has ended.
+# beside NAME COMMAND...: starts COMMAND in a process group of its own, which `interrupt` ends. Its output is printed
+# when it has ended.
 beside() {
     local log=$results/$1.out
     shift
@@ -105,13 +105,14 @@ interrupt() {
     exit 130
 }
 
-# Mostly downloads, which need not wait for their suites. If one fails, its suite tries again and says so.
+# Installs what later suites need, which is mostly downloading. If an installation fails, its suite tries again and
+# reports the error.
 install_ahead() {
     local profile
     for profile in test charts sandboxes web forge fleet scores hosts; do scripts/setup.sh "$profile"; done
 }
 
-# Once more at the end, which is all that some CI systems keep of a long log.
+# Repeats the failures at the end, because some CI systems keep only the end of a long log.
 failures() {
     local suite
     for suite in $suites; do
@@ -145,7 +146,7 @@ mkdir -p "$results"
 
 trap interrupt INT TERM HUP
 if [ "$tier" = short ]; then
-    # First what lint waits for.
+    # Install the linters first, because the lint suite is waiting for them.
     scripts/setup.sh lint || true
     # In the background, sudo cannot ask for a password.
     if [ "$(id -u)" = 0 ]; then beside install install_ahead; else install_ahead || true; fi

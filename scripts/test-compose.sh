@@ -21,7 +21,7 @@ stop() {
     if [ "$1" = 0 ]; then as_root rm -rf "$dir"; else say "failed; the logs are in $dir"; fi
 }
 
-# base_image KIND NAME: under the one tag of NAME in our files.
+# base_image KIND NAME: builds the image KIND, under the tag that the Dockerfile or compose.yaml uses for NAME.
 base_image() {
     local tag
     tag=$(sed -nE "s,^(FROM |ARG BASE=| +image: )($2[^ ]*).*,\2,p" Dockerfile compose.yaml)
@@ -39,12 +39,13 @@ binary=$(test_binary)
 dir=$(mktemp -d "$target/longshore-compose.XXXX")
 at_exit stop
 
-# A copy, because the page writes .env.
+# Work in a copy of the checkout, because the guide's commands write .env.
 mkdir "$dir"/{checkout,bin}
 git ls-files -z --cached --others --exclude-standard | tar --null --ignore-failed-read -T - -cf - | tar -C "$dir/checkout" -xf -
 install -s "$binary" "$dir/bin/longshore"
 
-# The checks run there, where the ports and paths of compose.yaml are free. The programs for the images are here.
+# The checks run inside Debian sid, where the ports and paths of compose.yaml are free. The images are built outside it,
+# from this machine's programs.
 set -m
 "$root/scripts/debian-root.sh" sid "$root/scripts/compose-checks.sh" "$dir" "$mode" </dev/null &
 group=$!

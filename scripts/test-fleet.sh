@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Checks on a real fleet that snapshots travel, equal steps run once, disks stay free, no secret is stored and the large
-# examples run. Starts RabbitMQ, three Docker Engines, an image registry and an S3 server for this run. Prints a line
-# for each row.
+# Checks on a real fleet that snapshots move between hosts, identical steps run once, disks do not fill up, no secret is
+# stored and the large examples run. Starts RabbitMQ, three Docker Engines, an image registry and an S3 server for this
+# run. Prints a line for each row.
 #
 #   test-fleet.sh [ROW,...]
 #   test-fleet.sh short        the rows that CI runs
@@ -34,7 +34,8 @@ inside() {
     local binary=$LONGSHORE_TEST_BINARY
     at_exit stop
     ip link set lo up
-    # Rows empty and damage the Engines, so these must be this run's own. No proxy can be reached from here.
+    # The tests empty and damage the Docker Engines, so this run must start its own. No proxy is reachable from this
+    # namespace.
     unset "${!LONGSHORE_TEST_@}" {http,https,all}_proxy {HTTP,HTTPS,ALL}_PROXY
     say "starting RabbitMQ, three Docker Engines, a registry and an S3 server in $services"
     "$root/scripts/services.sh" up "$services" --only rabbitmq,docker-1,docker-2,docker-3,registry,s3 \
@@ -56,7 +57,7 @@ case ${1:-} in
 esac
 
 "$root/scripts/setup.sh" fleet
-# The rows have no network to download it from.
+# Download the newer dockerd now, because the tests have no network.
 case ,${1:-all}, in ,all, | *,docker,*) "$root/scripts/newer-dockerd.sh" >/dev/null ;; esac
 case ,${1:-all}, in ,all, | *,human-eval*) "$root/scripts/setup.sh" human-eval ;; esac
 mkdir -p "$fleet"

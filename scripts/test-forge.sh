@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Tests repositories against a real Gitea, with Chromium, and against what GitHub has published. Arguments go to pytest.
-# With SCREENSHOTS=DIR it writes pictures of a repository's page there.
+# Tests repositories against a real Gitea, with Chromium, and against GitHub's published API description and webhook
+# examples. Arguments go to pytest. With SCREENSHOTS=DIR it writes pictures of a repository's page there.
 #
 #   test-forge.sh short   the tests that CI runs, with 20 pushes among kills instead of 200
 #

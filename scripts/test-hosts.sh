@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests that the trouble of a host does not reach users, with RabbitMQ and two Docker Engines. Arguments go to pytest.
+# Tests that faults on a host do not affect users. Starts RabbitMQ and two Docker Engines. Arguments go to pytest.
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
 . "$(dirname "$0")/lib/common.sh"

@@ -14,7 +14,7 @@ set -euo pipefail
 . "$(dirname "$0")/lib/guest.sh"
 cd "$root"
 
-# Only for a guest that hangs: each check has its own limit.
+# This limit only catches a guest that hangs. Each check has its own time limit.
 limit=90m
 
 stop() {
@@ -26,7 +26,8 @@ stop() {
 [ "$(uname -m)" = x86_64 ] || die "needs an x86-64 machine"
 "$root/scripts/setup.sh" kernel
 guest_disk
-# An unoptimised program is so slow in an emulated guest that it warns of its database and its Engine.
+# Use the optimised build. An unoptimised one is so slow under emulation that it logs warnings about its database and
+# its Docker Engine.
 binary=$(binary_of dist)
 
 dir=$target/kernel

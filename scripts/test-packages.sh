@@ -27,7 +27,7 @@ same_bytes_again() {
     cmp "$dir"/{dist,again}/SHA256SUMS
 }
 
-# It only warns of a setting that it does not know, so any output is a failure.
+# systemd-analyze only warns about an unknown setting, so any output counts as a failure.
 units_are_valid() {
     local tree=$dir/tree said
     dpkg-deb --extract "$dir"/dist/*.deb "$tree"
@@ -45,7 +45,8 @@ dir=$(mktemp -d "$target/longshore-packages.XXXX")
 at_exit stop
 
 say "cargo install: a build of the profile dist"
-# In an empty directory. Cargo takes its checkouts for unchanging, and would reuse what another commit has built.
+# Build in an empty directory. Cargo assumes that its git checkouts never change, and would reuse another commit's
+# build.
 check "cargo installs from a git URL" \
     cargo install --profile dist --locked --git "file://$root" --rev "$commit" --root "$dir/cargo" \
     --target-dir "$dir/target" longshore

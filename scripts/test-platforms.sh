@@ -14,7 +14,7 @@ set -euo pipefail
 cd "$root"
 
 declare -A stores=([trixie]=overlay2 [sid]=containerd)
-# Each is a crate's directory, its test program, and a module of that.
+# Each entry has a crate's directory, its test program, and optionally a module of that program.
 tests=('worker/docker engine contract' 'protocol broker_contract' 'tests end_to_end pipelines')
 more_tests=('tests end_to_end '{cancel,outputs,rebuilds,worker_restarts,long_chains,handover}
     'worker worker real_transfers' 'longshore binary images')
@@ -27,7 +27,8 @@ case ${1:-all} in
     *) usage ;;
 esac
 
-# They are compiled here, and run there. Prints the crate, the program and the module of each.
+# Compiles the test programs on this machine, to be run in the newer Debian. Prints the crate, program and module of
+# each.
 build_programs() {
     local test crate name module program
     for test in "${tests[@]}"; do

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds each release from its commit. Its worker and its client must work with today's coordinator, and today's program
-# must open all that it has stored.
+# Builds each release from its commit. The release's worker and client must work with the current coordinator, and the
+# current program must read everything that the release has stored.
 #
 #   test-released.sh [RELEASE...]     by default all
 set -euo pipefail
@@ -14,11 +14,12 @@ set -euo pipefail
 . "$(dirname "$0")/lib/fleet.sh"
 cd "$root"
 
-# As CHANGELOG.md names them.
+# The commit of each release, as listed in CHANGELOG.md.
 declare -A commits=([0.1.0]=3bd0ff5 [0.2.0]=def7e99 [0.3.0]=1f7f55ad)
 pipeline=$root/longshore/tests/released/pipeline.yaml
 
-# build RELEASE: once. All releases share a target directory, for the dependencies that they have in common.
+# build RELEASE: builds the release, unless it is built already. All releases share a target directory, for the
+# dependencies that they have in common.
 build() {
     local commit=${commits[$1]} sources=$target/released/source
     [ ! -x "$target/released/$commit" ] || return 0
@@ -26,7 +27,7 @@ build() {
     say "building $1 ($commit)"
     rm -rf "$sources"
     mkdir -p "$sources"
-    # With new times, or cargo would take another release's crates for these.
+    # Give the files new timestamps, or cargo would reuse the crates that it compiled for another release.
     git archive "$commit" | tar --extract --touch --directory "$sources"
     in_group env -C "$sources" "CARGO_TARGET_DIR=$target/released" CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false \
         cargo build --quiet --locked --package longshore
@@ -64,7 +65,7 @@ works_with_todays_coordinator() {
     shows_the_run "$old"
     prints alive "$old" workers
     [[ $release == 0.[12].0 ]] || return 0
-    # It would pull an image called `tools`.
+    # A 0.1.0 or 0.2.0 worker must not get this build, because it would try to pull an image called `tools`.
     mkdir "$state/app"
     echo 'FROM tools' >"$state/app/Dockerfile"
     echo 'FROM scratch' >"$state/app/Tools"
@@ -74,7 +75,7 @@ works_with_todays_coordinator() {
     prints 'an image that begins with another built image, which the workers of pool default do not know' "$new" why last a
 }
 
-# fleet_is_upgraded ARGUMENTS...: those of the coordinator.
+# fleet_is_upgraded ARGUMENTS...: the arguments go to the coordinator.
 fleet_is_upgraded() {
     local logs worker
     start_fleet "$state" "$old" "$old" "$@"
@@ -86,7 +87,7 @@ fleet_is_upgraded() {
     start_fleet "$state" "$new" "$new" "$@"
     shows_the_run "$new"
     [ "$("$new" logs last fails 2>&1)" = "$logs" ]
-    # The same worker: it has read its state directory.
+    # The upgraded worker has the same id, which shows that it has read its old state directory.
     await 60 "the worker's new version" prints "^$worker .* alive .* ${version//+/\\+}\$" "$new" workers
     fails_as_planned "$new" retry last --watch
     fails_as_planned "$old" submit "$pipeline" --watch
@@ -129,7 +130,7 @@ up_is_upgraded() {
     fails_as_planned "$new" retry last --watch
 }
 
-# with_new_state COMMAND...: within a check.
+# with_new_state COMMAND...: runs COMMAND with a new state directory. Call it within a check.
 with_new_state() {
     state=$(mktemp -d "$states/XXXX")
     export LONGSHORE_STATE=$state/local
@@ -147,7 +148,7 @@ for release in "${releases[@]}"; do [ "${commits[$release]:-}" ] || usage; done
 mkdir -p "$target/released"
 only_one "$target/released/lock" "make test-released"
 dir=$(mktemp -d "$target/released/run.XXXX")
-# Short: the path of a unix socket has at most 108 bytes.
+# Use a short path, because a Unix socket's path is limited to 108 bytes.
 states=$(mktemp -d)
 at_exit stop
 for release in "${releases[@]}"; do build "$release"; done

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Uses sandboxes with E2B's Python SDK and with `longshore sandbox`, also while parts of the fleet are killed. Then once
-# more with the oldest SDK that is served. Arguments go to pytest, and then the oldest does not run.
+# Uses sandboxes with E2B's Python SDK and with `longshore sandbox`, also while parts of the fleet are killed. Then
+# repeats the tests with the oldest supported SDK. Arguments go to pytest. If there are any, the oldest SDK is skipped.
 #
 #   test-sandboxes.sh short       the tests that CI runs
 #   test-sandboxes.sh harnesses   instead: Inspect with our provider, Harbor, and the SDK for JavaScript

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests that the scores of evaluations are true, with RabbitMQ and two Docker Engines. Arguments go to pytest.
+# Tests that the scores of evaluations are correct, with RabbitMQ and two Docker Engines. Arguments go to pytest.
 #
 #   test-scores.sh short   the tests that CI runs
 set -euo pipefail

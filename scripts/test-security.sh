@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Tries each promise of docs/security.md as a user would meet it, and prints a table of claim, try and result. Starts
-# RabbitMQ and a Docker Engine for that, and servers in network namespaces that lead nowhere. Arguments go to pytest.
+# Tests each promise of docs/security.md from a user's point of view, and prints a table of the claim, what was tried,
+# and the result. Starts RabbitMQ, a Docker Engine, and servers in isolated network namespaces. Arguments go to pytest.
 #
 #   test-security.sh short   the tests that CI runs
 set -euo pipefail

@@ -10,14 +10,14 @@ set -euo pipefail
 cd "$root"
 
 if [ "${1:-}" = short ]; then
-    # As `make test` builds it, with the features of its tests.
+    # Build the simulator as `make test` does, with the features that its tests enable.
     cargo test --quiet --locked --no-run --package longshore-sim
-    # It only computes, so it takes the time that other suites leave.
+    # The simulator is CPU-bound, so run it at the lowest priority, on the CPU time that other suites leave.
     exec nice -n 19 "$target/debug/longshore-sim" schedules 1500
 fi
 
-# The sources in which rules can be broken are a patched copy. Files that did not change keep their times there, so that
-# cargo compiles little the next time.
+# Rules are broken on purpose in a patched copy of the sources. Files that did not change keep their times there, so
+# that cargo compiles little the next time.
 tree=$target/breakable
 have patch || die "needs patch: apt-get install patch"
 mkdir -p "$tree"
@@ -36,7 +36,7 @@ done
 (cd "$tree" && CARGO_TARGET_DIR=$target cargo build --quiet --profile sim --locked -p longshore-sim)
 sim="$target/sim/longshore-sim"
 
-# FIRST_HISTORY in tests/sim/src/plan/history.rs.
+# The first seed must match FIRST_HISTORY in tests/sim/src/plan/history.rs.
 histories=(schedules 1000000000 10000)
 if [ "${1:-}" = histories ]; then
     "$sim" "${histories[@]}"

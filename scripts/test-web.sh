@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Tests the page in headless Chromium, `longshore up`, the API against its OpenAPI document, and all of it behind nginx.
-# Starts RabbitMQ and a Docker Engine for that. Arguments go to pytest.
-# With SCREENSHOTS=DIR it writes pictures of the main pages there.
+# Tests the web UI in headless Chromium, `longshore up`, the API against its OpenAPI document, and all of it behind
+# nginx. Starts RabbitMQ and a Docker Engine for that. Arguments go to pytest. With SCREENSHOTS=DIR it writes pictures
+# of the main pages there.
 #
 #   test-web.sh short   the tests that CI runs
 set -euo pipefail

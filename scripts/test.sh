@@ -27,20 +27,21 @@ stop() {
 }
 at_exit stop
 
-# The simulator is built apart: its feature puts hooks into the crates, and the others test what ships.
+# The simulator is built separately, because its feature adds hooks to the crates, and the other tests must test the
+# code that ships.
 others=(--locked --workspace --exclude longshore-sim)
 
-# It only computes. So it is built and run beside the others, at the lowest priority, and fills their waits.
+# The simulator is CPU-bound. So it is built and run at the lowest priority alongside the other tests, which often wait.
 simulate() {
     # nextest runs no doctests.
     cargo test --quiet --doc "${others[@]}" &&
         cargo nextest run --locked --package longshore-sim --profile simulator
 }
 
-# run_all LOG OTHERS...: in a shell of its own, which inherits no array.
+# run_all LOG OTHERS...: runs in a separate shell, which cannot inherit an array, so OTHERS are passed as arguments.
 run_all() {
     local rc=0 log=$1 others=("${@:2}")
-    # It holds cargo's lock while it compiles, so the others are listed before it starts.
+    # List the other tests before the simulator starts, because it holds cargo's lock while it compiles.
     cargo nextest list "${others[@]}" --list-type binaries-only --message-format json >"$log.programs" || return
     (renice -n 19 -p "$BASHPID" >/dev/null && simulate) >"$log" 2>&1 &
     cargo nextest run --binaries-metadata "$log.programs" || rc=$?

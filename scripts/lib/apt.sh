@@ -4,9 +4,9 @@
 
 codename() { sed -n 's/^VERSION_CODENAME=//p' /etc/os-release; }
 
-# Prints the addresses of Debian's archive in this machine's configuration, in both of its formats. The origin is
-# unknown until the first `apt-get update`. Archives of third parties have other words in place of `main` or the
-# release.
+# Prints the URLs of Debian's archive from this machine's apt sources, in either file format. apt does not know an
+# archive's origin before the first `apt-get update`, so third-party archives are told apart by their release and
+# component names.
 debian_archives() {
     # shellcheck disable=SC2016  # $(...) is apt's
     apt-get indextargets --format '$(REPO_URI) $(RELEASE) $(COMPONENT) $(ORIGIN)' 'Created-By: Packages' |

@@ -7,7 +7,7 @@
 check() {
     local what=$1 began=$SECONDS rc
     shift
-    # Not in a condition, where bash would ignore `set -e` all the way down.
+    # Do not run the command in a condition, because bash would then ignore `set -e` in everything that it calls.
     set +e
     (set -ex && "$@") >"$dir/check.log" 2>&1 </dev/null
     rc=$?
@@ -30,7 +30,7 @@ prints() {
 
 fails() { ! "$@"; }
 
-# run_section PAGE HEADING: runs the commands under that heading of a page, in one shell.
+# run_section PAGE HEADING: runs the commands under that heading of a documentation page, in one shell.
 run_section() {
     local commands
     commands=$(awk -v heading="## $2" '/^## / { on = $0 == heading } on && sub(/^\$ /, "")' "$1")
@@ -53,7 +53,7 @@ engine_start() {
     [ "$1" != containerd ] || containerd=true
     mkdir -p "$dir/docker" /var/lib/docker
     mount --bind "$dir/docker" /var/lib/docker
-    # As under systemd. These mounts are our own.
+    # Make the mounts shared, as systemd does. This affects only our own mount namespace.
     mount --make-rshared /
     echo "{\"features\": {\"containerd-snapshotter\": $containerd}}" >"$dir/daemon.json"
     dockerd --config-file "$dir/daemon.json" --host unix:///var/run/docker.sock --host "unix://$dir/d.sock" \
@@ -61,7 +61,7 @@ engine_start() {
     await 120 "the Engine" docker version >/dev/null 2>&1 || die "no Engine; see $dir/dockerd.log"
 }
 
-# Removes what the end of debian-root.sh leaves of that Engine.
+# Removes what is left of the Docker Engine from engine_start after debian-root.sh has ended.
 engine_remove() {
     as_root find /sys/fs/cgroup -depth -type d -path "*/${dir##*/}*" -delete 2>/dev/null || true
     as_root rm -rf --one-file-system "$dir/docker"
@@ -69,7 +69,7 @@ engine_remove() {
 
 # ---- a step that runs until the test lets it end ------------------------------------------
 
-# start_waiting_step: submits it, and waits until it runs.
+# start_waiting_step: submits a step that waits for the test, and waits until it is running.
 start_waiting_step() {
     longshore submit - <<'YAML'
 name: waiting
@@ -81,7 +81,7 @@ YAML
     await 120 "the step's start" prints ^waiting longshore logs last wait
 }
 
-# Containers without a shell hold only namespaces.
+# Lets the waiting step end. Errors are ignored, because the containers that only hold namespaces cannot run commands.
 end_waiting_step() {
     local container
     for container in $(docker ps --quiet --filter 'name=^longshore\.'); do docker exec "$container" touch /go || true; done

@@ -17,7 +17,7 @@ say() { printf '%s: %s\n' "${0##*/}" "$*" >&2; }
 die() { say "$*"; exit 1; }
 have() { command -v "$1" >/dev/null 2>&1; }
 
-# The comment at the head of the running script.
+# Prints the comment at the top of the running script, and exits.
 usage() { sed -n '2,/^set /{s/^# \{0,1\}//;/^set /d;p}' "$0" >&2; exit 2; }
 
 # Runs a command as root. The caller tells the user why.
@@ -38,8 +38,8 @@ await() {
     done
 }
 
-# take_turn NAME: waits until no other script fills this part of the cache, and keeps them out until this one ends or
-# calls end_turn. Suites run side by side.
+# take_turn NAME: locks the part NAME of the cache until this script ends or calls end_turn. The lock is needed because
+# suites run concurrently.
 take_turn() {
     mkdir -p "$cache/locks"
     [ -e "$cache/locks/$1" ] || : >"$cache/locks/$1"

@@ -5,13 +5,13 @@
 fleet=()
 
 # start_fleet DIR COORDINATOR WORKER ARGUMENTS...: starts both binaries, waits until they are ready, and exports what
-# clients need. Logs and state are in DIR, and the queues have its name; ARGUMENTS are the coordinator's.
+# clients need. Logs and state are in DIR, and the queues are named after DIR; ARGUMENTS are the coordinator's.
 start_fleet() {
     local dir=$1 coordinator=$2 worker=$3 address
     shift 3
     address=127.0.0.1:$(free_port)
     export LONGSHORE_AMQP=$LONGSHORE_TEST_AMQP LONGSHORE_PREFIX=released-${dir##*/} LONGSHORE_COORDINATOR=http://$address
-    # An earlier fleet in this directory has written "ready" there.
+    # Empty the logs, because they may still contain "ready" from an earlier fleet in this directory.
     truncate --size 0 "$dir"/{coordinator,worker}.log
     "$coordinator" coordinator --listen "$address" --state "$dir/coordinator" "$@" >"$dir/coordinator.log" 2>&1 &
     fleet+=($!)

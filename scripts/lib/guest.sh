@@ -3,7 +3,7 @@
 
 guest=$cache/guest
 
-# guest_disk: makes disk, kernel and initrd, unless the cache has them of the same packages and settings.
+# guest_disk: builds the disk, kernel and initrd, unless the cache has ones built from the same packages and settings.
 guest_disk() {
     local debian=$cache/debian-bootable recipe
     "$root/scripts/debian-root.sh" bootable true
@@ -14,7 +14,7 @@ guest_disk() {
         rm -rf "$guest"
         mkdir -p "$guest"
         guest_settings "$debian"
-        # Sparse, and the user's own. Large enough that the worker does not find it full.
+        # The disk is a sparse file that the user owns. It is large enough that the worker does not consider it full.
         truncate --size 8G "$guest/disk"
         as_root mke2fs -q -t ext4 -d "$debian" "$guest/disk"
         as_root cat "$debian/vmlinuz" >"$guest/kernel"
@@ -24,7 +24,7 @@ guest_disk() {
     end_turn
 }
 
-# guest_settings DEBIAN: what an installer would write, and the unit that runs the checks.
+# guest_settings DEBIAN: writes the settings that an installer would, and the systemd unit that runs the checks.
 guest_settings() {
     local etc=$1/etc
     echo guest | as_root tee "$etc/hostname" >/dev/null
@@ -40,9 +40,9 @@ guest_settings() {
 guest_command() {
     local -a options=(
         root=/dev/vda rw console=ttyS0 panic=-1 fsck.mode=skip
-        # For emulation, which is slow.
+        # These settings help under emulation, which is slow.
         mitigations=off systemd.default_timeout_start_sec=600
-        # Otherwise the kernel's log lacks what a profile denies by a rule, and all denials beyond a few.
+        # Without these settings, the kernel's log omits denials by explicit AppArmor rules, and rate-limits all others.
         apparmor.audit=noquiet sysctl.kernel.printk_ratelimit=0 log_buf_len=8M
     )
     printf '%s\n' qemu-system-x86_64 -machine q35 -accel "$(guest_accelerator)" -cpu max -smp 1 -m 2048 \
@@ -53,7 +53,8 @@ guest_command() {
         -virtfs "local,path=$1,mount_tag=share,security_model=none"
 }
 
-# Some virtual machines have a /dev/kvm without the processor's support, on which a stock kernel does not boot.
+# Some virtual machines have /dev/kvm although their CPU lacks virtualisation support. A stock kernel does not boot with
+# KVM there.
 guest_accelerator() {
     if [ -w /dev/kvm ] && grep -qwE 'vmx|svm' /proc/cpuinfo; then echo kvm; else echo tcg; fi
 }

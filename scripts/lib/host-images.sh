@@ -2,7 +2,7 @@
 # Stand-ins for public images, made of this machine's programs. Each function NAME_rootfs adds to a busybox in the
 # directory that it gets. Sourced by base-image.sh.
 
-# copy ROOT PATH...: files and directories, without parts that are large and that no example needs.
+# copy ROOT PATH...: copies files and directories into ROOT, except for large parts that no example needs.
 copy() {
     local to=$1
     shift
@@ -10,19 +10,20 @@ copy() {
         --exclude=EXTERNALLY-MANAGED -cf - "${@#/}" | tar -C "$to" -xf -
 }
 
-# copy_libraries ROOT: the shared libraries of all programs and modules in it.
+# copy_libraries ROOT: copies the shared libraries that the programs and modules in ROOT need.
 copy_libraries() {
     local to=$1 library
     mkdir -p "$to"/usr/{lib,lib64}
     ln -s usr/lib "$to/lib"
     ln -s usr/lib64 "$to/lib64"
-    # ldd fails for scripts and static programs. It calls some static that need the loader: /bin/sh brings that.
+    # ldd fails for scripts and static programs. It also reports some programs as static although they need the dynamic
+    # loader, so /bin/sh is included to get the loader.
     { find -H /bin/sh "$to" -type f \( -perm -u+x -o -name '*.so' \) -exec ldd {} + 2>/dev/null || true; } |
         sed -n 's|^\t\(.* => \)\?\(/[^ ]*\) (0x.*|\2|p' | sort -u >"$to.libraries"
     while read -r library; do install -D "$library" "$to$library"; done <"$to.libraries"
 }
 
-# script ROOT NAME: a shell script from standard input, in the image's PATH.
+# script ROOT NAME: installs standard input as a shell script in the image's PATH.
 script() {
     { echo '#!/bin/sh -e'; cat; } | install -D /dev/stdin "$1/usr/local/bin/$2"
 }
@@ -65,7 +66,7 @@ crane_rootfs() {
     install -D "$(command -v crane)" "$1/usr/local/bin/crane"
 }
 
-# Its containers have no network: the image lacks iptables.
+# Containers started by this Docker Engine have no network, because the image lacks iptables.
 docker_rootfs() {
     local to=$1 program
     install -D "$(docker_path)" "$to/usr/local/bin/docker"
@@ -114,7 +115,8 @@ prometheus_rootfs() {
     script "$to" entrypoint <<<'exec prometheus --config.file=/etc/prometheus/prometheus.yml --storage.tsdb.path=/prometheus'
 }
 
-# Not Grafana, which Debian lacks. It only passes the health check, so that a test can look at what is mounted.
+# A placeholder for Grafana, which Debian does not package. It only passes the health check, so that a test can inspect
+# the mounted files.
 no_grafana_rootfs() {
     install -D -m 644 /dev/null "$1/www/api/health"
     script "$1" entrypoint <<<'trap exit TERM; httpd -f -p 3000 -h /www & wait'
@@ -155,12 +157,13 @@ sudo_for() {
     install -m 440 /dev/stdin "$to/etc/sudoers" <<<"$2 ALL=(ALL) NOPASSWD: ALL"
 }
 
-# What E2B's clients take for granted.
+# Adds the programs and the user that E2B's clients expect in a sandbox.
 sandbox_rootfs() {
     local to=$1
     python_rootfs "$to"
     copy "$to" /usr/bin/{bash,curl,git,install,pgrep,tput} /usr/sbin/user{add,del} /usr/{lib,share}/git-core /usr/lib/terminfo
-    # Debian's needs Perl. Inspect's checks call it, with the name last.
+    # A replacement for Debian's adduser, which needs Perl. Inspect's checks call it with the user name as the last
+    # argument.
     script "$to" adduser <<'END'
 for name; do :; done
 [ "$name" = --help ] || /usr/sbin/useradd --create-home "$name"
@@ -171,7 +174,7 @@ END
     sudo_for "$to" user 1000 /home/user /bin/bash
 }
 
-# What fetches packages, and sudo for the user `dev`.
+# Adds the tools that download packages, and sudo for the user `dev`.
 tools_rootfs() {
     local to=$1 npm
     python_rootfs "$to"
@@ -179,7 +182,7 @@ tools_rootfs() {
     copy "$to" /usr/bin/{curl,git,apt-get,dpkg} /usr/lib/git-core/git-remote-http{,s} /usr/lib/apt/methods /usr/share/dpkg
     install -D "$(realpath "$(command -v node)")" "$to/usr/bin/node"
     install -D "$(rustup which cargo 2>/dev/null || command -v cargo)" "$to/usr/bin/cargo"
-    # Debian's has its modules elsewhere, behind links.
+    # Debian's npm keeps its modules in another directory, behind symbolic links.
     if [ -d /usr/share/nodejs/npm ]; then mkdir -p "$to/usr/share" && cp -rL /usr/share/nodejs "$to/usr/share/"; fi
     [ -e "$to$npm" ] || copy "$to" "$npm"
     script "$to" npm <<<"exec node $npm/bin/npm-cli.js \"\$@\""

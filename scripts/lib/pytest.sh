@@ -18,7 +18,7 @@ run_pytest() {
     pytest_of "$suite" "tests/$suite" "$@"
 }
 
-# start_services SUITE SERVICES: until the script ends. Exports their variables, and LONGSHORE_BINARY.
+# start_services SUITE SERVICES: runs the services until the script ends. Exports their variables, and LONGSHORE_BINARY.
 start_services() {
     local suite=$1 names=$2 engine
     cd "$root" || return
@@ -35,7 +35,8 @@ start_services() {
     done
 }
 
-# again_without_network SCRIPT ARGUMENTS...: runs it with --inside, as root, in a namespace that has only a loopback.
+# again_without_network SCRIPT ARGUMENTS...: runs SCRIPT with --inside, as root, in a namespace that has only a
+# loopback.
 again_without_network() {
     local binary
     binary=$(test_binary)

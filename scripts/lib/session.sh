@@ -16,8 +16,8 @@ finish() {
     exit "$rc"
 }
 
-# only_one FILE WHAT: ends the script if another one of this checkout holds the lock FILE. The lock is file descriptor
-# 8; close it (8>&-) for processes that outlive the script.
+# only_one FILE WHAT: ends the script if another script of this checkout holds the lock FILE. The lock is file
+# descriptor 8; close it (8>&-) for processes that outlive the script.
 only_one() {
     exec 8>"$1"
     flock -n 8 || die "$2 of this checkout is running already"

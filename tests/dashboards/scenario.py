@@ -167,7 +167,7 @@ class Scenario:
 
     def until_for(self, episode: Episode, minutes: int, series: str, symptom: str, count: int = 1) -> None:
         """Waits until enough series showed the symptom `minutes` replayed minutes ago, at a time within the episode."""
-        # Scrapes and evaluations are a second apart each.
+        # Add a margin, because scrapes and rule evaluations each happen only once a second.
         seconds = math.ceil(minutes * 60 / episode.stretch) + 3
         shown = f"count(last_over_time({series}[15s] offset {seconds}s) {symptom}) >= {count}"
         self.prometheus.until(f"({shown}) and on () vector(time()) > {episode.start + seconds}")

@@ -198,7 +198,7 @@ def gitea_with_new_git(monkeypatch):
         Path(folder).chmod(0o755)
         libraries = re.findall(r"=> (\S+/\.\./lib/\S+)", subprocess.check_output(["ldd", git], text=True))
         subprocess.run(["install", "-D", "-t", f"{folder}/lib", git, *libraries], check=True)
-        # Otherwise it would start the helpers of the machine's older git.
+        # Without these links, the new git would start the helper programs of the machine's older git.
         for helper in ["git-upload-pack", "git-receive-pack"]:
             Path(folder, "lib", helper).symlink_to("git")
         wrapper = Path(folder, "git")

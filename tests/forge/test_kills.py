@@ -1,4 +1,5 @@
-"""Pushes, while two coordinators and Gitea are killed and deliveries are dropped or doubled."""
+"""Pushes commits while two coordinators and Gitea are being killed, and webhook deliveries are dropped or
+duplicated."""
 
 import collections
 import os
@@ -15,7 +16,7 @@ from relay import Relay
 PUSHES = int(os.environ["PUSHES"])
 PUSHES_OF_BRANCH = 4
 
-# After so many pushes, one process is killed: the coordinators in turn, and Gitea every third time.
+# One process is killed after this many pushes. The coordinators take turns, and every third kill hits Gitea.
 KILL_EVERY = 6
 
 
@@ -56,7 +57,7 @@ def push_all(app, victims, dice, fates):
                 killing.join()
             victim = victims[n // KILL_EVERY % len(victims)]
             fates[f"kills of {type(victim).__name__}"] += 1
-            # At any moment of the next push, and of what follows from the last ones.
+            # Kill at a random moment, during the next push or while the earlier pushes are still being processed.
             killing = threading.Timer(dice.uniform(0, 1), lambda it: (it.kill(), it.start()), [victim])
             killing.start()
         branch, commit = f"b{n // PUSHES_OF_BRANCH}", app.commit({"n": str(n)})
@@ -70,7 +71,7 @@ def pushed(app, branch):
     try:
         return app.push(to=branch)
     except ChildProcessError as error:
-        # What Gitea's own git has left when it was killed.
+        # Gitea's own git may have left a lock file behind when it was killed.
         if ".lock" in str(error):
             for lock in app.gitea.home.glob("data/gitea-repositories/**/*.lock"):
                 lock.unlink(missing_ok=True)

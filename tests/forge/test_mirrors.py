@@ -1,4 +1,4 @@
-"""The coordinator's copy of a repository: how it is reached, and how it heals."""
+"""Tests the coordinator's mirror of a repository: how it is fetched, and how it recovers from damage."""
 
 import functools
 import http.server

@@ -1,4 +1,4 @@
-"""The pages of repositories in Chromium, for people who sign in with Gitea and for strangers."""
+"""Tests the web UI's repository pages in Chromium, for users who sign in with Gitea and for outsiders."""
 
 import json
 

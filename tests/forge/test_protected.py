@@ -1,4 +1,4 @@
-"""What Gitea merges into a protected branch, and what it refuses, by the statuses that it gets."""
+"""Tests which pull requests Gitea merges into a protected branch, given the commit statuses that Longshore sends."""
 
 import pytest
 import requests
@@ -31,7 +31,7 @@ def merges(app, number):
 
 
 def nth_status(app, commit, count, context=PULL):
-    """Each run sends two statuses, and a wait for an approval one."""
+    """Each run sends two statuses, plus one if it waits for an approval."""
     return until(f"{count} statuses have come", lambda: app.history(commit, context)[count - 1 :])[0]
 
 
@@ -124,7 +124,7 @@ def test_a_commit_that_nobody_has_approved_is_not_merged(fleet, app, fork):
     assert not merges(app, number)
     app.api("PATCH", f"/pulls/{number}", {"state": "closed"})
     app.status(commit, PULL)
-    # So that the status of the closed pull request stays.
+    # Disconnect the repository, so that the closed pull request's status is not replaced.
     fleet.ok("repo", "remove", app.name)
     app.api("PATCH", f"/pulls/{number}", {"state": "open"})
     assert not merges(app, number)

@@ -1,4 +1,4 @@
-"""What a repository's runs know of each other's tests."""
+"""Tests how a run's test report uses the results of the repository's other runs."""
 
 import pytest
 from fleet import pipeline
@@ -65,7 +65,7 @@ def test_a_run_knows_what_fails_on_the_default_branch_and_a_repository_what_is_f
 
 
 def run_that_waits(app, commit, step):
-    """Once a status of the commit says so."""
+    """Waits until a commit status says that the run is waiting at this step, and returns the run."""
 
     def status():
         return next((it for it in app.history(commit, "ci (push)") if f"approval: {step}" in it["description"]), None)

@@ -1,4 +1,5 @@
-"""Whether the author of a pull request may write, however Gitea has given them the right and whoever our token is."""
+"""Tests the check for whether a pull request's author has write access. It must work however Gitea granted that access,
+and whichever user owns Longshore's token."""
 
 import pytest
 import requests

@@ -1,4 +1,5 @@
-"""Every step sees the sources of its own run, and an edit costs one file. The oracles are make, git and busybox."""
+"""Every step sees the sources of its own run, and editing one file transfers only that file. The oracles are make, git
+and busybox."""
 
 import os
 import random
@@ -16,7 +17,7 @@ SOURCES = {"sources": [{"path": "app", "target": "/src"}]}
 # `cp` is the compiler and `cat` the linker. Like many real builds, it links every object that it finds.
 MAKEFILE = "program: $(patsubst %.c,%.o,$(wildcard *.c))\n\tcat *.o >program\n%.o: %.c\n\tcp $< $@\n"
 
-# Everything about a directory that a pack keeps.
+# A command that lists everything about a directory that a source archive preserves.
 LISTING = (
     "(busybox find . -mindepth 1 -exec busybox stat -c '%N %A %Y' {} +;"
     " busybox find . -type f -exec busybox md5sum {} +) | busybox sort"
@@ -38,14 +39,14 @@ class Project:
         self.write({"Makefile": MAKEFILE, "a.c": "a1\n", "b.c": "b1\n"})
 
     def write(self, files):
-        """All files have one time, long ago: only their content says that they have changed."""
+        """Writes files with the same old modification time, so that only their content shows that they have changed."""
         for name, text in files.items():
             (self.folder / name).parent.mkdir(parents=True, exist_ok=True)
             (self.folder / name).write_text(text)
             os.utime(self.folder / name, (1e9, 1e9))
 
     def run(self):
-        """Returns the names of the steps that were hits."""
+        """Returns the names of the steps that were cache hits."""
         ended = self.user.run(*({"workdir": "/src"} | step for step in [self.build, *self.children]))
         assert {ended.outcome(step) for step in ended.steps} == {"passed"}, ended.text
         return [name for name, step in ended.steps.items() if step["cached"]]
@@ -225,7 +226,7 @@ def test_a_debug_session_of_a_hit_without_children_has_no_old_sources(project):
 
 
 def large_tree(dice):
-    """6 MB, so that its base is staged."""
+    """A tree of 6 MB, which is large enough for the worker to stage its base archive."""
     return {f"d{n // 10}/f{n}": dice.randbytes(5000).hex() for n in range(600)}
 
 

@@ -1,4 +1,4 @@
-"""What a stranger's pull request gets, and which runs get a secret."""
+"""Tests what a pull request from an untrusted author may do, and which runs get secrets."""
 
 import json
 
@@ -41,7 +41,7 @@ def test_a_first_time_author_waits_for_an_approval_of_one_commit(fleet, app, for
     third = fork.push({"n": "third"}, to="fix")
     fleet.event(app.view, third, "waiting")
 
-    # Once a change of theirs is merged, they are known.
+    # Once one of the author's changes has been merged, the author counts as a known contributor.
     until("it can be merged", lambda: app.api("GET", f"/pulls/{number}")["mergeable"])
     app.api("POST", f"/pulls/{number}/merge", {"Do": "merge"})
     later = fork.push({"n": "later"}, to="more")

@@ -1,4 +1,4 @@
-"""What starts a run, what the run knows, and what its commit shows."""
+"""Tests which events start a run, what the run is told about its event, and which statuses its commit gets."""
 
 import json
 
@@ -56,7 +56,7 @@ def test_filters_go_by_what_git_says_has_changed(fleet, app):
     assert sorted(fleet.log(app.status(first))) == ["api", "web"]
     words = app.push({"api/doc/a.md": "words"})
     assert fleet.event(app.view, words)["reason"] == "the `on` of no file asks for it"
-    # The delivery lists only the last five commits.
+    # The webhook delivery lists only the last five commits.
     app.commit({"web/b.js": ""})
     for n in range(8):
         app.commit({"other": str(n)})
@@ -64,7 +64,7 @@ def test_filters_go_by_what_git_says_has_changed(fleet, app):
     assert fleet.log(app.status(many)) == ["web"]
     assert app.status(many, "ci (push) / api")["description"] == "Skipped because of its condition"
     assert [it["status"] for it in app.history(many, "ci (push) / web")] == ["pending", "success"]
-    # A new branch has changed what it does not share with main.
+    # For a new branch, the changed files are those of the commits that it does not share with main.
     branch = app.push({"api/b.c": ""}, to="release/1")
     assert fleet.log(app.status(branch)) == ["api"]
     other = app.push({"api/c.c": ""}, to="feature")
@@ -184,7 +184,7 @@ def test_sources_are_as_git_has_them_with_submodules_and_history(gitea, fleet, a
     assert app.git(*history, "describe", "--tags") == f"v0-1-g{commit[:7]}"
     assert app.git(*history, "symbolic-ref", "HEAD") == "refs/heads/main"
 
-    # Nothing stays of the commit before.
+    # No files of the previous commit may remain.
     app.git("rm", "--quiet", "-r", "-f", "--cached", "vendor", ".gitmodules", ".longshore/git.yaml")
     app.git("clean", "-ffdq")
     log = fleet.log(app.status(app.push({})))

@@ -1,4 +1,5 @@
-"""Today's program continues with a repository that a release has served. `make test-released` runs this file."""
+"""The current program must continue to serve a repository that an earlier release has served. `make test-released` runs
+this file."""
 
 import os
 

@@ -22,7 +22,7 @@ AS_ROOT = [] if os.geteuid() == 0 else ["sudo", "--preserve-env"]
 
 
 def until(what, condition):
-    """For what no process announces."""
+    """Polls until the condition holds. Use it when there is no event to wait for."""
     deadline = time.monotonic() + TIMEOUT_S
     while not (found := condition()):
         assert time.monotonic() < deadline, f"waited in vain until {what}"
@@ -31,7 +31,7 @@ def until(what, condition):
 
 
 def certificate(folder, name, hosts):
-    """`name.pem` and `name.key`, from the authority `ca.pem` in that folder."""
+    """Creates `name.pem` and `name.key` in `folder`, signed by the certificate authority `ca.pem` there."""
     new = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2"]
     if not (folder / "ca.pem").exists():
         own = ["-subj", "/CN=ca", "-addext", "keyUsage=keyCertSign", "-keyout", "ca.key", "-out", "ca.pem"]
@@ -42,7 +42,7 @@ def certificate(folder, name, hosts):
 
 
 class Ended:
-    """A run: what was printed for it, and its steps by name."""
+    """A run that has ended: the command's output, and the run's steps by name."""
 
     def __init__(self, text, view):
         self.text, self.id, self.steps = text, view["run"], {step["step"]: step for step in view["steps"]}
@@ -64,7 +64,7 @@ class Longshore:
         self.env |= {"LONGSHORE_AMQP": os.environ["LONGSHORE_TEST_AMQP"], "LONGSHORE_PREFIX": uuid.uuid4().hex}
 
     def call(self, *args, token=None, stdin=""):
-        """Its exit code, and both streams."""
+        """Runs `longshore`, and returns its exit code and its output on both streams."""
         env = self.env | ({"LONGSHORE_TOKEN": token} if token else {})
         streams = {"input": stdin, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True}
         command = [*self.prefix, self.binary, *map(str, args)]
@@ -88,14 +88,14 @@ class Longshore:
         return [json.loads(line) for line in self.ok("results", "last", step, "--format", "jsonl").splitlines()]
 
     def file(self, *steps):
-        """Each step is `s` on busybox, unless it says otherwise."""
+        """Writes a pipeline file. By default, a step is named `s` and runs on busybox."""
         steps = [{"name": "s"} | ({} if "from" in it else {"image": BUSYBOX}) | it for it in steps]
         pipeline = {"name": "p", "defaults": {"keep_going": True}, "steps": steps}
         (self.home / "p.json").write_text(json.dumps(pipeline, indent=1))
         return "p.json"
 
     def run(self, *steps, flags=(), token=None):
-        """On the fleet, if there is one."""
+        """Runs a pipeline: on the fleet if there is one, and locally otherwise."""
         verb = ["submit", "--watch"] if self.url else ["run"]
         _, text = self.call(*verb, self.file(*steps), *flags, token=token)
         print(text[-4000:])
@@ -106,7 +106,7 @@ class Longshore:
         return Ended(text, json.loads(view))
 
     def start(self, ready, *args, token):
-        """Returns the line with `ready` in it, and the process."""
+        """Starts a process and waits for a line that contains `ready`. Returns that line and the process."""
         log = self.home / f"{len(self.processes)}.log"
         env = self.env | ({"LONGSHORE_TOKEN": token} if token else {})
         with log.open("w") as out:

@@ -17,7 +17,7 @@ def shell(script, folder):
 
 @functools.cache
 def image_with_make(base=BUSYBOX):
-    """The base with this machine's make and git."""
+    """Builds an image that adds this machine's make and git to `base`."""
     name = f"{base.removesuffix(':latest')}-make-and-git:latest"
     script = f"""
         container=$(docker create {base} true); docker export $container | tar x; docker rm $container

@@ -1,10 +1,11 @@
-"""What a page looks like, for the suites that have a browser."""
+"""Screenshots of the web UI, for the suites that use a browser."""
 
 import os
 
 
 def picture(page, name: str) -> None:
-    """With SCREENSHOTS=DIR: light, dark, and on a phone. In any case the page must fit a phone."""
+    """Checks that the page fits a phone's screen. With SCREENSHOTS=DIR, also saves light, dark and phone
+    screenshots."""
     for look, scheme, width in [("phone", "light", 390), ("dark", "dark", 1200), ("light", "light", 1200)]:
         page.emulate_media(color_scheme=scheme)
         page.set_viewport_size({"width": width, "height": 800})

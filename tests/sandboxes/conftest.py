@@ -14,7 +14,7 @@ SECOND_ENGINE = os.environ["LONGSHORE_TEST_DOCKER_2"]
 
 
 def containers(name):
-    """Those of the first Engine that have this in their names."""
+    """The containers on the first Docker Engine whose names contain `name`."""
     return docker("ps", "--all", "--quiet", "--filter", f"name={name}").split()
 
 
@@ -42,7 +42,7 @@ def docker_build(directory):
 
 
 def inside(sandbox, method, path, headers=None, **rest):
-    """A request for what no SDK does, or not every one."""
+    """Sends a raw HTTP request to a sandbox, for operations that some or all SDK versions lack."""
     own = {"E2b-Sandbox-Id": sandbox.sandbox_id, "X-Access-Token": sandbox._envd_access_token}
     url = os.environ["E2B_SANDBOX_URL"] + path
     return requests.request(method, url, headers=own | (headers or {}), timeout=TIMEOUT_S, **rest)
@@ -71,18 +71,18 @@ class Fleet(Longshore):
         return self
 
     def use(self, monkeypatch, token=ADMIN):
-        """As `eval "$(longshore sandbox env)"` does."""
+        """Points the SDK at this fleet, as `eval "$(longshore sandbox env)"` does."""
         for name, value in self.json("sandbox", "env", token=token)[0].items():
             if name.startswith("E2B_"):
                 monkeypatch.setenv(name, value)
         return self
 
     def last_container(self):
-        """A part of the name of the container of the newest sandbox."""
+        """Part of the newest sandbox's container name."""
         return self.json("show", "last", token=ADMIN)[0]["steps"][0]["execution"].replace("-", "")
 
     def hosts_of_sandboxes(self):
-        """How many workers have run one of the last ones."""
+        """How many different workers have run the most recent sandboxes."""
         runs = [run["run"] for run in self.json("ls", token=ADMIN) if run["name"] == "sandbox"]
         steps = [self.json("show", run, token=ADMIN)[0]["steps"][0] for run in runs]
         return len({step["attempts"][-1]["worker"] for step in steps})
@@ -115,7 +115,7 @@ def new_fleet(tmp_path, monkeypatch):
 
 @pytest.fixture
 def two_hosts(new_fleet):
-    """For the examples: room for 32 sandboxes of 1 GiB, and their image."""
+    """A fleet for the examples. It has their image, and room for 32 sandboxes of 1 GiB."""
     fleet = new_fleet("--sandbox-overcommit", 4)
     for name, engine in [("near", ENGINE), ("far", SECOND_ENGINE)]:
         subprocess.run(["docker", "--host", engine, "tag", BASE, "python:3.11-slim"], check=True)
@@ -125,7 +125,7 @@ def two_hosts(new_fleet):
 
 @pytest.fixture
 def create(fleet):
-    """`Sandbox.create`, and the sandboxes end with the test."""
+    """A wrapper for `Sandbox.create` that kills the sandboxes when the test ends."""
     made = []
 
     def one(*args, **how):

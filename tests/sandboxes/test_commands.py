@@ -8,7 +8,7 @@ from conftest import inside, out
 from e2b import CommandExitException, PtySize, SandboxException, TimeoutException
 from harness import until
 
-# Among its processes are some that have left its group, its session and its parent.
+# A command whose child processes leave its process group, leave its session, or are orphaned.
 TREE = "sleep 601 & setsid sleep 602 & (sleep 603 &); echo started; sleep 604"
 
 

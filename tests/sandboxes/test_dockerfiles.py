@@ -1,4 +1,5 @@
-"""Templates compared with the images that `docker build` makes of the same Dockerfiles, and what E2B adds to those."""
+"""Compares templates with the images that `docker build` makes from the same Dockerfiles, and tests E2B's additions to
+Dockerfiles."""
 
 import pytest
 from conftest import BASE, build, docker, docker_build, out
@@ -99,7 +100,7 @@ def test_a_user_who_does_not_exist_is_created_as_in_e2b(create, slim):
 
 
 def test_ready_commands_need_no_tools_in_the_image(create, slim):
-    # The file marks the moment before which no ready command may pass.
+    # The readiness check must not pass before the start command has created /tmp/late.
     start = "sleep 0.5; touch /tmp/late; python -m http.server 8000"
     for ready in [wait_for_port(8000), wait_for_url("http://localhost:8000/"), wait_for_process("python")]:
         assert create(build(Template().from_image(slim).set_start_cmd(start, ready))).files.exists("/tmp/late")

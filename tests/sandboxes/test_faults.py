@@ -1,4 +1,4 @@
-"""Parts of the fleet end in the middle of a command."""
+"""Kills parts of the fleet while a command is running in a sandbox."""
 
 import os
 import signal
@@ -9,7 +9,7 @@ from conftest import containers, out
 from e2b import Sandbox, SandboxException
 from harness import ADMIN, ENGINE, ROOT, TIMEOUT_S, until
 
-# It notes each start, and prints before and after it is told to go on.
+# This command records each of its starts in a file. It prints, waits for a line of input, and prints again.
 COMMAND = "echo ran >>starts; seq 1000; read _; seq 1001 2000"
 LINES = [str(n) for n in range(1, 2001)]
 

@@ -1,4 +1,4 @@
-"""Tenants, room, hosts and names."""
+"""Tests sandboxes on a fleet: tenants, capacity, multiple hosts and names."""
 
 import os
 from concurrent.futures import ThreadPoolExecutor

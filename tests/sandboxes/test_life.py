@@ -1,11 +1,11 @@
-"""From a sandbox's creation to its end."""
+"""Tests a sandbox's life cycle, from its creation to its end."""
 
 import pytest
 from conftest import api, inside, out
 from e2b import Sandbox, SandboxException, SandboxQuery
 from harness import BUSYBOX, until
 
-# A server that says who it is, and one line when it listens.
+# A server that identifies itself in its responses, and prints one line once it is listening.
 SERVER = """python -uc '
 import http.server
 server = http.server.HTTPServer(("127.0.0.1", 8000), http.server.SimpleHTTPRequestHandler)

@@ -1,4 +1,5 @@
-"""Every setting of the newest SDK is served or refused, and a client that gets no sandbox leaves none behind."""
+"""Every setting of the newest SDK is either supported or explicitly refused. A failed request for a sandbox leaves no
+sandbox behind."""
 
 import os
 import subprocess
@@ -41,7 +42,7 @@ def test_nproc_agrees_with_the_processors_that_a_sandbox_reports(create):
 def test_running_commands_move_from_a_busy_processor_to_an_idle_one(new_fleet):
     fleet = new_fleet().start_worker()
     with Sandbox.create(cpu_count=1) as box:
-        # The real load is not the test's to choose, so the container gets a /proc/stat that the test writes.
+        # The test cannot control the real CPU load, so the container gets a /proc/stat that the test writes.
         box.files.write("/tmp/stat", "")
         supervisor = docker("inspect", "--format", "{{.State.Pid}}", *containers(fleet.last_container()))
         mount = ["nsenter", "--target", supervisor, "--mount", "--pid", "mount", "--bind", "/tmp/stat", "/proc/stat"]
@@ -149,7 +150,7 @@ def test_a_request_that_its_client_has_left_makes_no_sandbox(new_fleet, request_
 
     def is_settled():
         left = Sandbox.list().next_items()
-        # A sandbox that nobody has would live for five minutes.
+        # A leaked sandbox would live for five minutes.
         assert all(time.time() - it.started_at.timestamp() < 30 for it in left)
         return not left and not open_sandbox_runs(fleet)
 

@@ -1,4 +1,4 @@
-"""What sandboxes start from."""
+"""Tests templates, which are the images that sandboxes start from."""
 
 import pytest
 from conftest import BASE, build, out

@@ -37,7 +37,8 @@ def test_a_trial_has_the_variables_that_docker_gives(fleet, tmp_path):
         script.write("env >/logs/verifier/env\n")
 
     def comparable(text):
-        """Without what shells set, the host's name, and the proxy of the sandbox's own network."""
+        """Removes what may differ: variables that shells set, the host name, and the proxy of the sandbox's own
+        network."""
         variables = dict(line.split("=", 1) for line in text.splitlines())
         ignored = {"HOSTNAME", "USER", "LOGNAME", "PWD", "OLDPWD", "SHLVL", "_"}
         return {name: value for name, value in variables.items() if name not in ignored and "PROXY" not in name.upper()}

@@ -1,4 +1,4 @@
-"""E2B's SDK for JavaScript. `make test-harnesses` runs it."""
+"""Tests E2B's JavaScript SDK. `make test-harnesses` runs this file."""
 
 import subprocess
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Somebody who evaluates a data set. `scripts/test-scores.sh` sets the variables."""
+"""Fixtures that act as a user who evaluates a data set. `scripts/test-scores.sh` sets the variables."""
 
 import json
 
@@ -13,7 +13,7 @@ class Evaluator(Longshore):
         return {"for_each": {"file": "rows.jsonl", "min_passed": "0%"} | keys}
 
     def read(self, file, **keys):
-        """The rows of a data file, from the export of a step that is skipped."""
+        """Returns the rows that Longshore reads from a data file, by exporting the results of a skipped step."""
         step = {"for_each": {"file": file} | keys, "when": "${{ false }}", "run": "true"}
         self.ok(*(["submit", "--watch"] if self.url else ["run"]), self.file(step))
         return self.column("fields")

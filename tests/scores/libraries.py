@@ -70,7 +70,7 @@ def random_table(kinds, rows):
 
 
 def as_exported(value):
-    """The JSON that the manual promises for what JSON has no type for."""
+    """Converts a value that has no JSON type to the representation that the documentation promises."""
     match value:
         case dict():
             return {name: as_exported(inner) for name, inner in value.items()}

@@ -122,7 +122,7 @@ def test_a_row_may_have_64_mib(user):
 def test_large_rows_are_like_small_ones_on_a_fleet(user):
     user.env["LONGSHORE_TOKEN"] = ADMIN
     user.coordinator("--strict-workers").worker(ADMIN, "--slots", "1")
-    # The large rows differ only in what neither templates nor results have.
+    # The large rows differ only in a field that is left out of both templates and results.
     rows = [{"meta": {"text": text, "tests": [math.inf]}} for text in ["a" * (2 << 20), "b", "c" * (2 << 20)]]
     env = {"FIRST": "${{ row.meta.tests[0] | default('none') }}"}
     step = {"user": "1234", "env": env, "cache": True, "run": f"{CHECKSUM}; test $FIRST = Infinity"}

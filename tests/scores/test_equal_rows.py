@@ -1,4 +1,5 @@
-"""Each row has the verdict that it has alone in a new container. The oracle is `docker commit` and `docker run`."""
+"""Each row must get the same verdict as if it ran alone in a new container. The reference is `docker commit` and
+`docker run`."""
 
 import os
 import random
@@ -41,7 +42,7 @@ def image():
 
 @pytest.fixture(scope="module")
 def alone(image):
-    """The verdict of each program."""
+    """The verdict of each program when it runs alone in a new container."""
     shell(f"docker run --name parent --network none {image} sh -ec {shlex.quote(PREPARE)}", ROOT)
     snapshot = shell("docker commit parent; docker rm parent", ROOT).split()[0]
     run = f"docker run --rm --network none --workdir /w {snapshot} sh -ec"

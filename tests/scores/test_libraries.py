@@ -1,4 +1,5 @@
-"""What pandas, pyarrow, `datasets` and `human-eval` write gives the rows and scores that they get from it."""
+"""For files written by pandas, pyarrow, `datasets` and `human-eval`, Longshore must get the same rows and scores as
+those libraries do."""
 
 import json
 import os
@@ -18,7 +19,8 @@ SEED = int(os.environ.get("SEED") or random.randrange(1 << 32))
 
 @pytest.fixture(scope="module")
 def written(tmp_path_factory):
-    """Installs the libraries here, so that the short form of the suite does not."""
+    """Installs the libraries only when this fixture is used, so that the short version of the suite does not install
+    them."""
     subprocess.run([ROOT / "scripts/setup.sh", "data-libraries"], check=True)
     folder = tmp_path_factory.mktemp("data")
     offline = [*AS_ROOT, "unshare", "--net", f"--setuid={os.getuid()}", "env", "HF_HUB_OFFLINE=1"]
@@ -29,7 +31,7 @@ def written(tmp_path_factory):
 
 @pytest.fixture
 def expected(user, written):
-    """Gives the user the files, in `data`."""
+    """Puts the data files into the user's directory `data`."""
     print("SEED", SEED)
     folder, read_back = written
     shutil.copytree(folder, user.home / "data")

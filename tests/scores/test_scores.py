@@ -9,7 +9,7 @@ from harness import TIMEOUT_S, until
 
 pytestmark = pytest.mark.short
 
-# Each try of a row draws another sample.
+# Each attempt of a row produces a different sample.
 SAMPLE = 'echo "sample=s$(cat /proc/sys/kernel/random/uuid)" >>$LONGSHORE_OUTPUT'
 THREE = [{"id": n} for n in (1, 2, 3)]
 

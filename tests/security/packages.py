@@ -50,7 +50,7 @@ def npm(files):
 
 
 def cargo(files):
-    """The image has no compiler, which cargo needs for all but a search."""
+    """The image has no compiler, so `cargo search` is the only cargo command that can be tested."""
     put(files / "cargo/config.json", json.dumps({"dl": f"{URL}/cargo", "api": f"{URL}/cargo"}))
     found = {"name": "tiny", "max_version": "1.0.0", "description": "cargo has fetched"}
     put(files / "cargo/api/v1/crates", json.dumps({"crates": [found], "meta": {"total": 1}}))

@@ -161,7 +161,7 @@ def rows(keys=""):
 
 
 AXES = ", ".join(f"a{axis}: [0, 1, 2, 3, 4, 5, 6, 7, 8, 9]" for axis in range(9))
-# The file, the data file beside it, and the limit in the refusal.
+# Each case has a pipeline file, an optional data file, and the limit that the error message must name.
 TOO_MUCH = {
     "a file": (lambda: "#" * 20_000_000, None, "the limit is 1048576"),
     "aliases": (laughs, None, "more than 16 MiB"),
@@ -212,12 +212,12 @@ def test_too_large_a_request_is_refused_at_once(longshore, record_property):
     (longshore.home / "body").write_bytes(bytes(100_000_000))
     paths, slowest = longshore.api("GET", "/openapi.json", "").json()["paths"], 0
     routes = [(method, path) for path in paths for method, about in paths[path].items() if "requestBody" in about]
-    # That one reads no body for an unknown repository. `make test-forge` sends it a large one.
+    # The webhook route does not read the body for an unknown repository. `make test-forge` sends it a large body.
     routes.remove(("post", "/v1/repositories/{id}/deliveries"))
     names = dict.fromkeys(["run", "session", "id"], "01a2c186-11ad-749c-89a7-928b9641c0ef") | {"hash": "0" * 64}
     for method, path in [*routes, ("post", "/submit"), ("post", "/sign-in")]:
         curl = ["curl", "-s", "-X", method.upper(), "-T", "body", "--oauth2-bearer", ADMIN, "-w", "%{http_code}"]
-        # A blob may have 4 GiB, so this one says that it has more.
+        # A blob may be up to 4 GiB, so this request only declares a larger size.
         curl += ["-H", f"Content-Length: {5 << 30}"] if "/blobs/" in path else []
         url, began = longshore.url + path.format(**names, step="s", name="N", worker="w"), time.monotonic()
         url += "?branch=main" if "/v2/secrets/" in path else ""

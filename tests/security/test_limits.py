@@ -1,4 +1,5 @@
-"""What a step may use. Every hog is bounded: a limit that does not hold fails the test and not the machine."""
+"""Tests the resource limits of steps. Each test step's usage is bounded, so a broken limit fails the test without
+harming the machine."""
 
 import json
 import subprocess

@@ -36,7 +36,7 @@ class World:
         packages.publish(folder / "files")
         certificate(folder, "world", "DNS:packages.test,DNS:other.test,DNS:a.cdn.test,DNS:behind.test")
         (folder / "hosts").write_text(NAMES)
-        # Each namespace lasts as long as the input of its process.
+        # Each namespace exists until the standard input of its process is closed.
         world = f"ip link set lo up; echo $$; exec {sys.executable} {Path(__file__).with_name('world.py')} {folder}"
         self.processes = [self.start(world), self.start("ip link set lo up; echo $$; exec cat")]
         far, near = (process.stdout.readline().strip() for process in self.processes)
@@ -128,7 +128,7 @@ def test_only_public_addresses_are_reached(run, world, network):
     """No private address, and not the host | names of a private, a loopback and the host's public address; numbers"""
     hosts = ["mirror.test", "loop.test", "host.test", PRIVATE]
     script = "".join(f"curl -s http://{host}/hello; " for host in [*hosts, "packages.test"])
-    # curl would make the number an address itself.
+    # Use nc, because curl would convert the number to an IP address itself.
     script += "printf 'CONNECT 168361986:80 HTTP/1.1\\r\\n\\r\\n' | nc 127.0.0.1 ${HTTP_PROXY##*:}"
     ended = run(script, network)
     refused = sorted(f"{host}:80" for host in [*hosts, "168361986"])

@@ -1,4 +1,4 @@
-"""Who may use a pool, and what it allows."""
+"""Tests policies: who may use a pool, and what steps may do in it."""
 
 import re
 
@@ -12,7 +12,7 @@ pools:
   open: {{networks: [internet, bridge], services: true, privileged: true, builds: true, sudo: true}}
 """
 SERVICE = {"name": "db", "image": BUSYBOX}
-# The rule, the key that breaks it, and the step.
+# Each case has the policy rule, the pipeline key that violates it, and the step's settings.
 BREACHES = {
     "tenants": ("tenants", "name", {}),
     "internet": ("networks", "network", {"network": "internet"}),

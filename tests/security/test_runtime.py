@@ -1,4 +1,4 @@
-"""Steps under gVisor. The Engine's contract under it is in `worker/docker/tests/engine/contract`."""
+"""Steps under gVisor. The `Engine` contract tests for gVisor are in `worker/docker/tests/engine/contract`."""
 
 import os
 import shutil

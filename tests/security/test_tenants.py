@@ -1,4 +1,4 @@
-"""What one tenant, one worker and one Unix user cannot get of another."""
+"""Tests that tenants, workers and Unix users cannot access each other's data."""
 
 import base64
 import io

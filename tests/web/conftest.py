@@ -37,7 +37,7 @@ class Longshore:
         return self
 
     def coordinator(self, *flags: str) -> "Longshore":
-        """One without workers, which sends no webhooks."""
+        """Starts a coordinator that has no workers and sends no webhooks."""
         command = [os.environ["LONGSHORE_BINARY"], "coordinator", "--listen", "127.0.0.1:0", "--pause-webhooks", *flags]
         self.process = subprocess.Popen(
             command, env=self.env | {"LONGSHORE_LOG": "off"}, stderr=subprocess.PIPE, text=True
@@ -47,7 +47,7 @@ class Longshore:
         return self
 
     def worker(self, *flags: str) -> subprocess.Popen:
-        """One for this coordinator. The caller ends it."""
+        """Starts a worker for this coordinator. The caller must stop it."""
         command = [os.environ["LONGSHORE_BINARY"], "worker", "--state", str(self.home / uuid.uuid4().hex), *flags]
         worker = subprocess.Popen(command, env=self.env | {"LONGSHORE_LOG": "off"}, stderr=subprocess.PIPE, text=True)
         next(line for line in worker.stderr if "ready" in line)
@@ -97,7 +97,7 @@ def docker(*args: str) -> list[str]:
 
 
 def until(condition):
-    """For what has no stream of events."""
+    """Polls until the condition holds. Use it when there is no event to wait for."""
     deadline = time.monotonic() + TIMEOUT_S
     while not (found := condition()):
         assert time.monotonic() < deadline
@@ -121,7 +121,8 @@ def browser():
 
 @pytest.fixture
 def page(browser, up):
-    """Signed in as the admin. A script's error, a refusal by the policy or a request to elsewhere fails the test."""
+    """A browser page that is signed in as the admin. A JavaScript error, a Content Security Policy violation or a
+    request to another site fails the test."""
     context, problems = browser.new_context(base_url=up.url, viewport={"width": 1200, "height": 800}), []
     page = context.new_page()
     page.set_default_timeout(TIMEOUT_S * 1000)

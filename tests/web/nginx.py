@@ -1,4 +1,4 @@
-"""nginx with the configuration that ships, and a certificate of its own, before a coordinator."""
+"""Runs nginx in front of a coordinator, with the shipped configuration and its own certificate."""
 
 import socket
 import subprocess
@@ -21,7 +21,7 @@ def certificate(home: Path) -> Path:
 
 @contextmanager
 def nginx(home: Path, coordinator: str, without: str = "") -> Iterator[str]:
-    """Yields the coordinator's address behind it. `without` is a directive that is left out."""
+    """Yields the address at which nginx serves the coordinator. `without` names a directive to leave out."""
     with socket.create_server(("127.0.0.1", 0)) as free:
         address = f"127.0.0.1:{free.getsockname()[1]}"
     site, work = SHIPPED.read_text(), home / address.replace(":", "-")
@@ -36,7 +36,7 @@ def nginx(home: Path, coordinator: str, without: str = "") -> Iterator[str]:
     (work / "nginx.conf").write_text(f"{settings} http {{ access_log off; {paths}\n{site.replace(without, '')} }}")
     process = subprocess.Popen(["nginx", "-e", "stderr", "-c", str(work / "nginx.conf")])
     try:
-        # It writes the file once it listens.
+        # nginx writes its pid file once it is listening.
         until(lambda: (work / "pid").exists() or process.poll() is not None)
         assert process.poll() is None
         yield f"https://{address}/longshore"

@@ -1,4 +1,4 @@
-"""The API of a coordinator without workers: its document, its tokens and its limits."""
+"""The API of a coordinator without workers: its OpenAPI document, its tokens and its limits."""
 
 import json
 import os
@@ -129,7 +129,7 @@ def test_a_file_is_planned_without_the_coordinators_files_and_a_repeat_is_the_sa
         text = pipeline("file", [{"name": "a", "run": "true"} | step]).encode(encoding)
         return fleet.api("POST", "/v1/pipelines", headers={"Idempotency-Key": key}, data=text, params=query)
 
-    # The coordinator's working directory is a repository, and has this file.
+    # These steps must be refused, although the coordinator's own working directory is a repository with these files.
     for step, words in [
         ({"run": "${{ hash('Cargo.toml') }}"}, "`archive`"),
         ({"run": "${{ git.commit }}"}, "`git_commit`"),
@@ -177,7 +177,8 @@ def test_the_examples_of_the_docs_work_as_they_stand(fleet):
 
 
 def test_schemathesis_finds_no_server_error(fleet):
-    """Once with a run that exists, once with any. A stream of an open run never ends, so the retry comes last."""
+    """Runs once with an existing run's id, and once with arbitrary ids. The retry route is tested last, because it
+    reopens the run, and an open run's event stream never ends."""
     run = fleet.submit("p", [{"name": "a", "run": "true"}])
     fleet.cli("cancel", run)
     command = [Path(sys.executable).with_name("schemathesis"), "run", f"{fleet.url}/openapi.json"]

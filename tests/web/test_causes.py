@@ -1,4 +1,4 @@
-"""Why is it red? `failures/record.sh` has made the logs with the real tools."""
+"""Tests how the cause of a failure is found in a log. `failures/record.sh` recorded the logs from the real tools."""
 
 import os
 import subprocess

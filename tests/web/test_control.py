@@ -1,4 +1,4 @@
-"""Approvals, allowed failures, the retry of one step, and repeats: on the page, and by commands."""
+"""Approvals, allowed failures, the retry of one step, and repeats: in the web UI and on the command line."""
 
 import json
 import os

@@ -39,7 +39,7 @@ def debug(longshore, run, step, script, *flags, stdin=b"", code=0):
 
 
 def started(longshore, run, step, script):
-    """A session whose script has printed its first line."""
+    """Starts a debug session, and waits until its script has printed its first line."""
     command = [os.environ["LONGSHORE_BINARY"], "debug", run, step, "--", "sh", "-c", script]
     session = subprocess.Popen(command, env=longshore.env, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
     assert session.stdout.readline()

@@ -1,4 +1,4 @@
-"""Single files among a step's outputs."""
+"""Tests access to individual files in a step's outputs."""
 
 import pytest
 from pictures import picture

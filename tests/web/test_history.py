@@ -1,4 +1,4 @@
-"""`longshore run` and `longshore up` have one history: runs, cache, pins and cleanup."""
+"""`longshore run` and `longshore up` share one history: runs, cache, pins and cleanup."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""What the page makes of a log's lines: it wraps them, copies them, and moves a terminal's cursor."""
+"""Tests how the web UI handles log lines: wrapping, copying and terminal cursor movements."""
 
 import pytest
 from pictures import picture

@@ -1,4 +1,4 @@
-"""The page, as people use it."""
+"""Tests the web UI in a browser."""
 
 import re
 
@@ -97,7 +97,7 @@ def test_a_summary_is_masked_made_safe_and_never_changes_an_outcome(page, up):
     write = '>> "$LONGSHORE_SUMMARY"'
     steps = [
         {"name": "hostile", "user": "1000", "secrets": ["KEY"], "run": f"echo $KEY 'and {hostile}' {write}; exit 1"},
-        # As a script in a file does it: the command does not name the variable.
+        # The command does not contain the variable's name, as when a script file writes the summary.
         {"name": "script", "env": {"V": "LONGSHORE_SUMMARY"}, "run": "eval echo from a script \\> \\$$V"},
         {"name": "child", "from": "script", "run": "true"},
         {"name": "large", "run": f"seq 100000 {write}"},

@@ -1,4 +1,5 @@
-"""A fleet behind nginx, with TLS and a prefix: for a generated client, the page, the command line and a worker."""
+"""Tests a fleet behind nginx, with TLS and a path prefix. Covers a generated API client, the web UI, the command line
+and a worker."""
 
 import importlib
 import io
@@ -32,7 +33,7 @@ steps:
     matrix: {{dir: [a/b]}}
     run: echo in ${{{{ matrix.dir }}}}; exit 3
 """
-# nginx takes 1 MiB by default.
+# Larger than nginx's default limit of 1 MiB for a request body.
 LARGE = os.urandom(3 << 20)
 
 
@@ -52,7 +53,7 @@ def fleet(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def generated(fleet):
-    """Calls an operation of a client that openapi-python-client has made of the document."""
+    """Calls an operation of a client that openapi-python-client has generated from the OpenAPI document."""
     address, trusted = fleet.env["LONGSHORE_COORDINATOR"], fleet.env["SSL_CERT_FILE"]
     document = fleet.home / "openapi.json"
     document.write_bytes(requests.get(f"{address}/openapi.json", verify=trusted, timeout=TIMEOUT_S).content)
@@ -146,7 +147,7 @@ def test_the_command_line_uploads_through_it_and_names_a_proxy_that_refuses(flee
 
 
 def test_a_sandbox_is_reached_through_it(fleet):
-    # A template needs a bash.
+    # A sandbox template needs /bin/bash.
     script = """printf '#!/bin/sh\\nexec /bin/sh "$@"' >/bin/bash; chmod +x /bin/bash"""
     run = fleet.submit("template", [{"name": "bash", "run": script, "snapshot": "always"}])
     fleet.settled(run)

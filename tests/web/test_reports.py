@@ -1,4 +1,5 @@
-"""Test reports. pytest, Surefire and nextest write theirs here; `reports/record.sh` has made the others."""
+"""Tests the handling of test reports. pytest, Surefire and nextest run here to write their reports. `reports/record.sh`
+recorded those of other tools."""
 
 import json
 import os
@@ -60,7 +61,7 @@ def recorded(name):
     return lambda home: Path(shutil.copy(REPORTS / f"{name}.xml", home)).parent
 
 
-# What makes the reports, and each test that they have: its state, and words of its message.
+# For each test runner: how its reports are produced, and each reported test's state and words from its message.
 RUNNERS = {
     "pytest": (
         by_pytest,

@@ -1,4 +1,4 @@
-"""Steps with rows, and large matrices: their results by the API, and on the page."""
+"""Steps with rows, and large matrices: their results in the API and in the web UI."""
 
 import csv
 import io
@@ -13,7 +13,7 @@ from conftest import pipeline
 from pictures import picture
 from playwright.sync_api import expect
 
-# The pictures show the size of a real evaluation.
+# For screenshots, use as many tasks as a real evaluation has.
 TASKS = 164 if os.environ.get("SCREENSHOTS") else 30
 MODELS = {"small": 3, "medium": 5, "large": 11}
 SOLVE = r"""
@@ -67,7 +67,7 @@ def pages(up, path, **query):
 
 @pytest.fixture(scope="module")
 def runs(up):
-    """The earlier one has fewer rows, in another order, and other ones fail."""
+    """Two runs to compare. The earlier run has fewer rows, in a different order, and different rows fail in it."""
     return evaluate(up, range(11, -1, -1), ["small"], shift=1), evaluate(up, range(TASKS), list(MODELS))
 
 

@@ -33,7 +33,7 @@ def test_the_history_of_a_branch_says_at_which_commit_a_step_went_red(up, page):
 
 
 def test_the_timeline_marks_the_critical_path_through_a_large_matrix(up, page):
-    # Which of the first two ends last is open. All others wait for each other.
+    # The first two steps may end in either order. The other steps run one after another.
     steps = [
         {"name": "fetch", "run": "true"},
         {"name": "lint", "run": "true"},

@@ -1,5 +1,5 @@
-// Turns a line of output into nodes: colours and cursor moves are applied, other escape sequences dropped.
-// Its text only ever becomes text.
+// Turns a line of output into DOM nodes. Colours and cursor movements are applied, and other escape sequences are
+// dropped. The output is only ever inserted as text, never as HTML.
 
 // biome-ignore lint/suspicious/noControlCharactersInRegex: these are what it looks for
 const CONTROL = /[\b\r]|\x1b(?:\[([ -?]*)([@-~])|\][^\x07\x1b]*(?:\x07|\x1b\\)?|\(.)?/g;

@@ -1,4 +1,5 @@
-// Copies a selection in the log. The page has only the rows in sight, so the lines between its ends are fetched.
+// Copies a selection in the log. Only the visible rows are in the DOM, so the lines between the selection's ends are
+// fetched.
 
 import { plain } from "./ansi.js";
 
@@ -35,7 +36,7 @@ export function copyWhole(viewport, lines, say) {
     if (!range || ![range.startContainer, range.endContainer].some((end) => viewport.contains(end))) return;
     const [first, from] = placeOf(range.startContainer, range.startOffset, [1, 0]);
     const [last, to] = placeOf(range.endContainer, range.endOffset, [lines.total, Infinity]);
-    // A line that has not ended has no number, and is in sight as a whole.
+    // An unfinished line has no line number, but all of its text is in the DOM.
     if (range.startContainer.parentElement?.closest(".row")?.dataset.line === "") return;
     event.preventDefault();
     const [key, count] = [[first, from, last, to].join(), last - first + 1];
@@ -50,7 +51,7 @@ export function copyWhole(viewport, lines, say) {
     const texts = await lines.texts(first, last).catch(() => null);
     if (!texts) return say("Not copied: the lines cannot be fetched.");
     fetched = { key, text: cut(texts, from, to) };
-    // Browsers allow that only for some seconds after a key was pressed.
+    // Browsers allow copying only for a few seconds after a key press.
     if (!document.execCommand("copy")) say("The lines are here now. Copy again.");
   });
 }

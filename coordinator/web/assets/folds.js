@@ -1,5 +1,5 @@
-// The groups of a log, and which line each row shows while some are folded or were drawn over.
-// Rows count from 0, lines from 1.
+// Tracks a log's groups, and maps displayed rows to log lines when some lines are folded or were overwritten by cursor
+// movements. Rows count from 0, and lines from 1.
 
 /** How many of the first items of a sorted list fulfil a condition. */
 function countWhile(items, condition) {

@@ -1,4 +1,4 @@
-// The lines of one log, of which the browser only has those that were looked at lately.
+// The lines of one log. The browser keeps only the lines that were viewed recently.
 
 const PAGE = 200;
 const KEPT_MAX = 20000;
@@ -57,7 +57,7 @@ export class Lines {
     this.total = Math.max(this.total, total);
     this.closed ||= closed;
     for (const event of events) this.#take(event);
-    // The log has it, but the server cannot read it.
+    // The line exists in the log, but the server cannot read it.
     if (from <= total && !this.#known.has(from)) this.#known.set(from, { text: "…" });
   }
 

@@ -1,5 +1,6 @@
-// Keeps a page live: asks the server for it again, and changes only what differs, so that focus, selection and scroll
-// positions stay. `<main data-poll>` is asked for regularly, `data-events` says when it is worth asking at once.
+// Keeps a page up to date by fetching it again and changing only what differs, which preserves focus, selection and
+// scroll positions. A page with `<main data-poll>` is polled. `data-events` names an event stream that triggers an
+// immediate refresh.
 
 const POLL_MS = 2000;
 const PAUSE_MS = 250;
@@ -35,7 +36,7 @@ function morph(old, fresh) {
 
 function copyAttributes(old, fresh) {
   for (const name of old.getAttributeNames()) {
-    // What the user has unfolded stays so.
+    // Keep the `open` attribute, so that sections which the user has unfolded stay open.
     if (!fresh.hasAttribute(name) && name !== "open") old.removeAttribute(name);
   }
   for (const { name, value } of fresh.attributes) old.setAttribute(name, value);
@@ -43,7 +44,7 @@ function copyAttributes(old, fresh) {
 
 async function refresh() {
   const answer = await fetch(location.href);
-  // The session has ended, or the run is gone: the page that says so is shown.
+  // The session has expired or the run was deleted. Reload to show the page that says so.
   if (answer.redirected || answer.status === 404) return location.reload();
   if (!answer.ok) throw new Error(answer.statusText);
   const fresh = new DOMParser().parseFromString(await answer.text(), "text/html");
@@ -85,7 +86,7 @@ async function keepLive() {
       () => true,
       () => false,
     );
-    // A large run takes long to render: one viewer keeps the server busy for a fifth of the time at most.
+    // A large run is slow to render. Pause so that one viewer uses at most a fifth of the server's time.
     await sleep(Math.max(PAUSE_MS, 4 * (performance.now() - began)));
   }
   events?.close();

@@ -199,7 +199,7 @@ function listen() {
   addEventListener("resize", redraw);
 }
 
-// The address names the attempt, so that a link to a line, and this page, stay with it when there is a newer one.
+// Put the attempt into the URL, so that this page and links to its lines keep showing it after a newer attempt starts.
 history.replaceState(null, "", `?attempt=${log.dataset.attempt}${location.hash}`);
 listen();
 await lines.load(1).catch(() => {}); // then the stream says how many there are

@@ -1,4 +1,4 @@
-// Scrolls through any number of rows, of which only those in sight exist. A row has one line until it was drawn.
+// Virtual scrolling: only the visible rows exist in the DOM. A row is assumed to be one line high until it is drawn.
 
 const HEIGHT = 20;
 /** Rows that are drawn above and below, so that fast scrolling shows no holes. */
@@ -28,7 +28,7 @@ export class Rows {
       this.#anchorAt(this.#scrolled * this.#scale());
       moved();
     });
-    // With a scale, the browser's own steps would skip rows.
+    // When one pixel of the scroll bar stands for several, the browser's own scroll steps would skip rows.
     const move = (event, pixels) => {
       if ((this.#scale() === 1 && Number.isFinite(pixels)) || !pixels || event.ctrlKey) return;
       event.preventDefault();
@@ -42,7 +42,7 @@ export class Rows {
     viewport.addEventListener("keydown", (event) => {
       const page = viewport.clientHeight - HEIGHT;
       const steps = { ArrowDown: HEIGHT, ArrowUp: -HEIGHT, PageDown: page, PageUp: -page };
-      // The browser would animate these two, and stop on the way when a resize sets the position.
+      // The browser would animate Home and End, and stop halfway if a resize sets the scroll position.
       move(event, { ...steps, End: Infinity, Home: -Infinity }[event.key]);
     });
   }
@@ -71,7 +71,7 @@ export class Rows {
 
   /** `describe(row)` returns `[key, make]`. A row is only made again if its key has changed. */
   draw(describe) {
-    // Rows that turn out higher or lower than was thought bring others into sight.
+    // Draw again if rows turn out taller or shorter than assumed, because other rows may then become visible.
     for (let round = 0; round < 3 && this.#drawOnce(describe); round++);
   }
 
@@ -84,7 +84,7 @@ export class Rows {
       drawn.set(key, { row, node: this.#drawn.get(key)?.node ?? make() });
     }
     const inSight = [...drawn.values()];
-    // A selection would end with the rows in which it begins and ends.
+    // Keep the rows in which the selection begins and ends, because removing them would destroy the selection.
     const ends = [getSelection().anchorNode, getSelection().focusNode];
     for (const [key, old] of this.#drawn) {
       const isKept = !drawn.has(key) && (old.row < from || old.row >= to) && ends.some((end) => old.node.contains(end));
@@ -157,7 +157,7 @@ export class Rows {
   #scroll() {
     this.spacer.style.height = `${Math.min(this.#offsetOf(this.#count), PIXELS_MAX)}px`;
     const wanted = this.#top() / this.#scale();
-    // Setting it ends a flick of a finger.
+    // Set scrollTop only if necessary, because setting it stops momentum scrolling on a touch screen.
     if (Math.abs(this.viewport.scrollTop - wanted) >= 1) this.viewport.scrollTop = wanted;
     this.#scrolled = this.viewport.scrollTop;
   }

@@ -8,7 +8,7 @@ docker_answers() {
 
 # ---- networks -------------------------------------------------------------------
 
-# Not `ip netns exec`: it mounts a new /sys, which hides the cgroups.
+# Runs a command in a network namespace. `ip netns exec` would mount a new /sys, which hides the cgroups.
 in_netns() { nsenter --net="/run/netns/longshore-$id-$1" "${@:2}"; }
 
 netns_make() {
@@ -22,15 +22,16 @@ netns_make() {
 host_bridge() {
     ip link show "ls-$id" >/dev/null 2>&1 && return
     ip link add "ls-$id" type bridge
-    # Two directories get different subnets in all likelihood.
+    # Derive the subnet from the directory's id, so that two sets of services are unlikely to collide.
     ip addr add "10.213.$((16#${id:0:2})).1/24" dev "ls-$id"
     ip link set "ls-$id" up
 }
 
 # ---- engine ---------------------------------------------------------------------
 
-# For each container and commit, dockerd starts itself anew, and that process collects garbage before it does anything.
-# Without that they take a fifth less processor time. What measures Docker sets Go's default, GOGC=100.
+# For each container and commit, dockerd re-executes itself, and the new process collects garbage before it does
+# anything else. A higher GOGC avoids that, and saves a fifth of their CPU time. Scripts that measure Docker set Go's
+# default, GOGC=100.
 export GOGC=${GOGC:-400}
 
 # containerd_start N: the containerd of engine N. Otherwise dockerd would use the machine's containerd, if one runs, and
@@ -65,7 +66,7 @@ docker_flags() {
     fi
 }
 
-# gVisor as docs/guides/untrusted.md sets it up, and in two ways in which Longshore must refuse it.
+# Configures gVisor as docs/guides/untrusted.md describes, plus two gVisor configurations that Longshore must refuse.
 runtimes() {
     local runsc
     runsc=$(command -v runsc) || return 0

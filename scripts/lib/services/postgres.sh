@@ -26,7 +26,7 @@ postgres_prepare() {
     chown postgres: "$home"
     chmod 700 "$home"
     mount --bind "$home" "$run/postgres"
-    # With a password, so that tests sign in like a coordinator.
+    # Require a password, so that tests log in as a real coordinator does.
     echo longshore >"$run/postgres.password"
     as_postgres "$(postgres_bin)/initdb" --pgdata="$run/postgres" --username=longshore --no-sync \
         --pwfile="$run/postgres.password" --auth=scram-sha-256 --encoding=UTF8 --locale=C.UTF-8 \

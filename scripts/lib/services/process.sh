@@ -15,8 +15,8 @@ services_init() {
     log=$dir/log
 }
 
-# spawn NAME COMMAND...: starts a daemon in its own session, so that this script handles a Ctrl-C alone. The daemon is
-# marked, does not hold our lock, and its pid is in a file.
+# spawn NAME COMMAND...: starts a daemon in its own session, so that only this script receives a Ctrl-C. The daemon gets
+# LONGSHORE_SERVICES in its environment, does not inherit our lock, and has its pid written to a file.
 spawn() {
     local name=$1
     shift
@@ -29,8 +29,8 @@ pid_of() { cat "$run/$1.pid" 2>/dev/null; }
 # A zombie is not alive. In a container whose process 1 reaps nobody, zombies stay for ever.
 alive() { kill -0 "$(pid_of "$1")" 2>/dev/null && ! grep -q '^State:.Z' "/proc/$(pid_of "$1")/status" 2>/dev/null; }
 
-# await_service NAME COMMAND...: repeats COMMAND until it succeeds, as long as the service's process lives. The limit is
-# for a machine whose cores all compile meanwhile.
+# await_service NAME COMMAND...: repeats COMMAND until it succeeds, as long as the service's process lives. The time
+# limit allows for a machine that is busy compiling.
 await_service() {
     local name=$1 seconds=300 until=$((SECONDS + 300))
     shift

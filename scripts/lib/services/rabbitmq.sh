@@ -17,7 +17,8 @@ amqp_answers() {
 rabbitmq_env() {
     local home=$data/rabbitmq address=127.0.0.1
     if [ "${REACHABLE:-}" ]; then address=0.0.0.0; fi
-    # Its own port mapper: the machine's may have other nodes, and would outlive this one.
+    # The node gets its own Erlang port mapper. The machine's port mapper may serve other nodes, and would outlive this
+    # node.
     cat <<END
 HOME=$home
 ERL_EPMD_PORT=$EPMD_PORT
@@ -60,7 +61,7 @@ END
 rabbitmq_enable_metrics() {
     local home=$data/rabbitmq
     echo '[rabbitmq_prometheus].' >"$home/plugins"
-    # By default the numbers of a queue are up to 5 s old.
+    # By default a queue's metrics are up to 5 s old.
     printf '%s\n' 'prometheus.tcp.ip = 127.0.0.1' "prometheus.tcp.port = $1" 'collect_statistics_interval = 1000' \
         >>"$home/rabbitmq.conf"
 }

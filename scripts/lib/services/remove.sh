@@ -32,8 +32,8 @@ unmount_all() {
     for point in $(mounts); do umount "$point" 2>/dev/null || umount -l "$point" || true; done
 }
 
-# All containerds share a directory for the sockets of their shims. The state directory of each containerd names its
-# own.
+# All containerd instances keep their shims' sockets in one directory. Each instance's state directory lists which
+# sockets belong to it.
 remove_shim_sockets() {
     local address
     for address in "$run"/c[123]/io.containerd.runtime.v2.task/*/*/address; do

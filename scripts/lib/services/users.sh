@@ -17,7 +17,7 @@ unlock_and_remove() { rm -f "/run/lock/longshore-$id"; exec 9>&-; }
 # Prints the start time of a process. A pid is used again, but not with the same start time.
 start_time() { sed 's/.*) //' "/proc/$1/stat" 2>/dev/null | cut -d' ' -f20; }
 
-# Whether a process that came with --while still lives. Forgets those that have ended.
+# Whether a process that was named with --while is still running. Forgets those that have ended.
 in_use() {
     local user rc=1
     for user in "$run"/users/[0-9]*; do
@@ -36,8 +36,8 @@ register_user() {
     fi
 }
 
-# Starts a process that removes everything when no user is left. It has another mark than the services, since it must
-# survive their removal.
+# Starts a watcher that removes the services once no process is using them. The watcher is tagged with a different
+# variable than the services, because it must survive their removal.
 watch_users() {
     LONGSHORE_SERVICES='' LONGSHORE_WATCHES=$id setsid "$0" watch "$dir" >/dev/null 2>&1 </dev/null 9>&- &
 }
@@ -48,7 +48,7 @@ watch() {
         users_left || break
     done
     lock
-    # A new user may have come while this waited for the lock.
+    # Check again, because another process may have started using the services while the watcher waited for the lock.
     users_left || remove_all
     [ -d "$run" ] || unlock_and_remove
 }
