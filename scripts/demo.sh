@@ -133,7 +133,7 @@ say "broker and engine (starts those that do not run)"
 start_services
 make_vhost
 say "base image longshore-demo/debian-cc:bookworm"
-# Beside the build: it mostly waits for downloads and for the disk.
+# Make the base image while cargo builds, because making it mostly waits for downloads and for the disk.
 # shellcheck disable=SC2016  # the inner shell expands it
 in_group bash -ec 'scripts/base-image.sh debian-cc & [ "$1" ] || cargo build --locked; wait $!' - "${LONGSHORE_TEST_BINARY:-}"
 unpack_zlib

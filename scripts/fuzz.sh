@@ -37,7 +37,7 @@ if [ "$(id -u)" = 0 ]; then
     as=(setpriv --reuid nobody --regid nogroup --clear-groups)
 fi
 cd "$work"
-# An input that takes 10 s or 2 GiB is a finding too.
+# An input that takes 10 s or 2 GiB also counts as a bug.
 # shellcheck disable=SC2016  # the inner shell expands them
 printf '%s\n' "${targets[@]}" | xargs -P "$(nproc)" -n 1 "${as[@]}" sh -c 'FUZZ_TARGET=$2 ./fuzzer "$2/corpus" -max_len=8192 \
     -max_total_time="$1" -timeout=10 -rss_limit_mb=2048 -print_final_stats=1 -artifact_prefix="$2/found/" >"$2/log" 2>&1 || true' \

@@ -60,7 +60,7 @@ up() {
 down() {
     lock
     remove_all
-    # They would end by themselves, but only within a second.
+    # Kill the watcher processes. They would exit by themselves, but that takes up to a second.
     # shellcheck disable=SC2046  # a list of numbers
     kill -KILL $(marked LONGSHORE_WATCHES) 2>/dev/null || true
     unlock_and_remove

@@ -2,7 +2,7 @@
 # Installs what a profile needs and this machine lacks. Says what it installs first. Starts no service.
 #
 #   setup.sh demo    an engine, a broker, and what builds a base image
-#   setup.sh test    that, an image registry, postgres, pgbouncer, cargo-nextest, and the tasks of human-eval
+#   setup.sh test    what demo needs, an image registry, postgres, pgbouncer, cargo-nextest, and the tasks of human-eval
 #   setup.sh chaos   what demo needs, and postgres
 #   setup.sh fleet   what demo needs, an image registry, moto as an S3 server, and what examples/ci.yaml needs:
 #                    postgres, crane and some Python packages
@@ -33,7 +33,7 @@
 #   setup.sh kernel  what demo needs, qemu, and mke2fs
 #   setup.sh package cargo-deb
 #   setup.sh packages
-#                    that, what demo needs, and systemd-analyze
+#                    cargo-deb, what demo needs, and systemd-analyze
 #   setup.sh lint    rustfmt, clippy, shellcheck, cargo-deny, Biome, Ruff, and mypy with what our provider imports
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh

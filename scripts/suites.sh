@@ -3,7 +3,7 @@
 #
 #   suites.sh short            what CI runs: lint, `make test`, and short forms of the longer suites
 #   suites.sh all              every suite in full, one after the other
-#   suites.sh all SUITE,...    a part of that. The table also has the earlier results of the same sources, CI's too
+#   suites.sh all SUITE,...    only these. The table includes earlier results for the same sources, also from CI
 #   suites.sh all rest         those that have not passed with these sources yet
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh

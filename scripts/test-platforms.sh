@@ -4,7 +4,7 @@
 #
 #   test-platforms.sh [trixie | sid]
 #   test-platforms.sh short     trixie, with fewer end-to-end tests
-#   test-platforms.sh idle      instead: the processor time of ten idle minutes, on both at once
+#   test-platforms.sh idle      instead: the CPU time of ten idle minutes, on both at once
 #   test-platforms.sh costs    instead: what commits, new containers and flattening take in each store
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh

@@ -2,8 +2,8 @@
 # Runs the tests of the workspace with their own RabbitMQ, Postgres, two Docker Engines and image registry.
 #
 #   test.sh                all but the long ones, which .config/nextest.toml names
-#   test.sh --long         those
-#   test.sh ARGUMENTS...   for `cargo nextest run`, which selects among both, without the simulator: test.sh failover
+#   test.sh --long         only the long tests
+#   test.sh ARGUMENTS...   for `cargo nextest run`; selects from all tests but the simulator's: test.sh failover
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
 . "$(dirname "$0")/lib/common.sh"

@@ -2,7 +2,7 @@
 # For the suites in bash: test-compose.sh and test-packages.sh. Sourced after common.sh. They set `dir`, and the first
 # check that fails ends them.
 
-# check WHAT COMMAND...: the command stops at its first error. Its output is shown only then.
+# check WHAT COMMAND...: runs COMMAND, which stops at its first error. Its output is shown only if it fails.
 # shellcheck disable=SC2154  # dir is the caller's
 check() {
     local what=$1 began=$SECONDS rc

@@ -1,4 +1,4 @@
-//! Memory and processor time of processes, as the kernel reports them.
+//! Memory and CPU time of processes, as the kernel reports them.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -71,7 +71,7 @@ pub(crate) fn cpu_seconds() -> BTreeMap<(u32, u64), (String, f64)> {
     all
 }
 
-/// The busy seconds of all processors together.
+/// The busy seconds of all CPUs together.
 pub(crate) fn busy_seconds() -> f64 {
     let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
     let all = stat.lines().next().unwrap_or_default().split_whitespace().skip(1);

@@ -1,4 +1,4 @@
-//! Profiles one run: which commands used the processors, and in which functions.
+//! Profiles one run: which commands used the CPUs, and in which functions.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -40,7 +40,7 @@ impl Profile {
         std::fs::create_dir_all(&dir)?;
         let samples = dir.join(format!("{name}.perf"));
         // Profile the whole machine, because dockerd, containerd, runc and the broker are part of every result. Without
-        // perf, the profile has only the processor time of commands.
+        // perf, the profile has only the CPU time of commands.
         let perf = Command::new("perf")
             .args(["record", "--quiet", "--all-cpus", "--freq", FREQUENCY, "--output"])
             .arg(&samples)

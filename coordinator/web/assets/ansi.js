@@ -4,12 +4,12 @@
 // biome-ignore lint/suspicious/noControlCharactersInRegex: these are what it looks for
 const CONTROL = /[\b\r]|\x1b(?:\[([ -?]*)([@-~])|\][^\x07\x1b]*(?:\x07|\x1b\\)?|\(.)?/g;
 
-/** The eight colours, as they are readable in light and dark. The bright ones are the same. */
+/** The eight ANSI colours, in shades that suit light and dark themes. Bright variants use the same shades. */
 const COLOURS = ["dim", "red", "green", "amber", "blue", "violet", "teal", "text"].map((name) => `var(--${name})`);
 const SETS = { 1: "bold", 2: "faint", 3: "italic", 4: "underline" };
 const CLEARS = { 22: ["bold", "faint"], 23: ["italic"], 24: ["underline"] };
 
-/** No terminal is wider. A few bytes must not make millions of spaces. */
+/** Limits cursor movements to a wide terminal's width, so that a few bytes cannot create millions of spaces. */
 const MOVE_MAX = 300;
 const BLANK = [" ", {}];
 
@@ -53,7 +53,7 @@ function span(text, style, wanted) {
 
 /** What a terminal shows of one line. A cursor that moves up and down within it gives it several rows. */
 class Screen {
-  /** By their distance from the first: each a list of `[character, style]`. */
+  /** The rows, keyed by their distance from the first row. Each is a list of `[character, style]`. */
   #rows = new Map();
   #row = 0;
   #column = 0;
@@ -69,7 +69,7 @@ class Screen {
     for (const character of text) cells[this.#column++] = [character, this.style];
   }
 
-  /** Takes a backspace, a carriage return, or the last letter of a sequence. */
+  /** Applies a backspace, a carriage return, or an escape sequence given by its final letter. */
   apply(command, parameters = "") {
     const number = Number.parseInt(parameters, 10) || 0;
     const count = Math.min(Math.max(number, 1), MOVE_MAX);
@@ -110,12 +110,12 @@ function piecesOf(line) {
   return screen.pieces();
 }
 
-/** The nodes of a line. What `wanted`, a pattern with one group, finds in it is marked. */
+/** The DOM nodes for a line. Highlights the matches of `wanted`, a regular expression with one group. */
 export function coloured(line, wanted) {
   return piecesOf(line).map(([text, style]) => span(text, style, wanted));
 }
 
-/** The text of those nodes. */
+/** The text of a line as it is displayed, without escape sequences. */
 export function plain(line) {
   return piecesOf(line)
     .map(([text]) => text)

@@ -3,10 +3,10 @@
 
 import { plain } from "./ansi.js";
 
-/** More is a file rather than a selection. */
+/** The most lines that can be copied. Anything longer should be downloaded as a file. */
 const LINES_MAX = 200000;
 
-/** Where an end of a selection is: `[line, character]`. Outside the rows it is `outside`. */
+/** The position of one end of a selection, as `[line, character]`. Returns `outside` if it is not in a row. */
 function placeOf(node, offset, outside) {
   const row = (node instanceof Element ? node : node.parentElement).closest(".row");
   if (!row?.dataset.line) return outside;
@@ -23,7 +23,7 @@ function cut(texts, from, to) {
   return shown.join("\n").slice(from);
 }
 
-/** `say` tells the user how it goes. */
+/** Makes copying include selected lines that are not in the DOM. `say` shows the user a progress message. */
 export function copyWhole(viewport, lines, say) {
   let fetched = { key: null, text: "" };
   viewport.addEventListener("keydown", (event) => {

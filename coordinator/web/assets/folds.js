@@ -13,11 +13,11 @@ function countWhile(items, condition) {
 }
 
 export class Folds {
-  /** `{first, last, title, isOpen}`, in order. The newest has no `last` until it ends, and is not folded before. */
+  /** The groups in order, as `{first, last, title, isOpen}`. An unfinished group has no `last` and is not folded. */
   #groups = [];
-  /** `[first, last]` of the lines that were drawn over. */
+  /** The `[first, last]` ranges of lines that later output has overwritten. */
   #overwritten = [];
-  /** What is hidden: after `first` up to `last`, each with how many lines are hidden up to its end. */
+  /** The hidden ranges, from after `first` through `last`. Each has the running total of hidden lines. */
   #folded = [];
 
   /** Takes the next part of the log's outline. */
@@ -42,7 +42,7 @@ export class Folds {
     this.#count();
   }
 
-  /** Unfolds what hides a line. */
+  /** Unfolds whatever is hiding this line. */
   reveal(line) {
     const group = this.of(line);
     if (group && line > group.first) group.isOpen = true;
@@ -59,7 +59,7 @@ export class Folds {
     return row + 1 + (this.#folded[before - 1]?.hidden ?? 0);
   }
 
-  /** For a hidden line, the row of its group. */
+  /** The row that shows a line. For a hidden line, this is the row of its group. */
   rowOf(line) {
     const before = this.#folded[countWhile(this.#folded, ({ first }) => first < line) - 1];
     return before ? Math.max(0, Math.max(line, before.last) - before.hidden - 1) : line - 1;

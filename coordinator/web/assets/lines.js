@@ -2,7 +2,7 @@
 
 const PAGE = 200;
 const KEPT_MAX = 20000;
-/** A stream with more lines a second is dropped for a moment: nobody reads them, and the tab would hang. */
+/** Above this many lines per second, the stream is closed briefly. Nobody reads that fast, and the tab would hang. */
 const FLOOD = 2000;
 const AGAIN_MS = 1000;
 
@@ -15,7 +15,7 @@ export class Lines {
   closed = false;
   /** The lines that have not ended, by stream. */
   partial = new Map();
-  /** What is missing, and why. */
+  /** Messages that say which parts of the log are missing, and why. */
   notes = new Set();
   #known = new Map();
   #asked = new Set();
@@ -27,7 +27,7 @@ export class Lines {
     document.addEventListener("visibilitychange", () => this.follow());
   }
 
-  /** Asks one of the log's routes. */
+  /** Sends a request to one of the log's API routes. */
   async ask(route, query, signal) {
     const url = `${this.api}/${route}?${new URLSearchParams({ attempt: this.attempt, ...query })}`;
     const answer = await fetch(url, { signal });
@@ -68,7 +68,7 @@ export class Lines {
     return texts.length > last - first ? texts : null;
   }
 
-  /** The same from the server. They are not kept. */
+  /** Fetches the texts of these lines from the server, without caching them. */
   async texts(first, last) {
     let texts = [];
     while (first + texts.length <= last) {
@@ -81,7 +81,7 @@ export class Lines {
     return texts;
   }
 
-  /** Follows the log's end while it is open and the tab is seen. */
+  /** Streams new lines while the log is unfinished and the browser tab is visible. */
   follow() {
     this.#events?.close();
     if (this.closed || document.hidden) return;

@@ -54,7 +54,7 @@ async function refresh() {
   for (const region of main.querySelectorAll("[data-live]")) morph(region, fresh.getElementById(region.id));
 }
 
-/** A browser has six connections to a host, so a hidden tab gives its stream back. */
+/** A browser allows only six connections per host, so a hidden tab closes its event stream. */
 function listen() {
   events?.close();
   if (document.hidden || !main.dataset.events) return;

@@ -7,7 +7,7 @@ import { Lines } from "./lines.js";
 import { Rows } from "./rows.js";
 
 const OUTLINE_EVERY_MS = 1000;
-/** Whoever has more matches needs another text. */
+/** The limit on search matches. A user who reaches it needs a more specific search. */
 const MATCHES_MAX = 10000;
 const TIME = new Intl.DateTimeFormat(undefined, {
   hour: "2-digit",
@@ -114,7 +114,7 @@ function goToLink() {
   redraw();
 }
 
-/** Folds the groups that were found, and keeps in sight what is. */
+/** Folds newly found groups, without scrolling away from the lines that are visible. */
 function addOutline(outline) {
   const [top, wasAtEnd] = [folds.lineAt(rows.first), rows.isAtEnd];
   folds.add(outline);
@@ -161,7 +161,7 @@ async function find(text) {
   }
 }
 
-/** Goes so many matches on. */
+/** Moves through the search matches by `by` positions. */
 function step(by) {
   const count = search.lines.length;
   if (count === 0) {

@@ -1,22 +1,22 @@
 // Virtual scrolling: only the visible rows exist in the DOM. A row is assumed to be one line high until it is drawn.
 
 const HEIGHT = 20;
-/** Rows that are drawn above and below, so that fast scrolling shows no holes. */
+/** How many extra rows are drawn above and below the viewport, so that fast scrolling shows no holes. */
 const MARGIN = 30;
-/** Browsers draw nothing much higher. Beyond it, a pixel of the scroll bar stands for several. */
+/** Browsers cannot draw a much taller element. For taller content, each scrolled pixel stands for several. */
 const PIXELS_MAX = 8000000;
-/** Higher rows that are remembered. Each look-up goes through them. */
+/** How many heights of multi-line rows are remembered. The limit matters because every lookup scans them. */
 const MEASURED_MAX = 2000;
 
 export class Rows {
   #count = 0;
-  /** What is in sight begins so many pixels below the top of this row. It stays there when other rows grow. */
+  /** The viewport starts `below` pixels below the top of `row`, and stays there when other rows grow. */
   #anchor = { row: 0, below: 0 };
-  /** The scroll position that belongs to that. */
+  /** The scroll position that corresponds to `#anchor`. */
   #scrolled = 0;
-  /** By row: the pixels that it has beyond one line. */
+  /** For each row, how many pixels taller than one line it is. */
   #extra = new Map();
-  /** By key: `{row, node}`. */
+  /** The rows that are in the DOM, as a map from key to `{row, node}`. */
   #drawn = new Map();
 
   /** `moved` is called when the user has scrolled. */
@@ -62,7 +62,7 @@ export class Rows {
     this.#scroll();
   }
 
-  /** Brings a row into sight, below this part of the viewport. */
+  /** Scrolls to a row. `part` is the fraction of the viewport's height that remains above it. */
   show(row, part) {
     const above = row < this.#count ? Math.floor((part * this.viewport.clientHeight) / HEIGHT) * HEIGHT : null;
     this.#anchor = { row: Math.min(row, this.#count), below: -(above ?? this.viewport.clientHeight) };

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Who uses the services of a directory: the lock, and the processes that came with --while.
+# Tracks who is using a directory's services: the lock, and the processes that were named with --while.
 
 # `down` removes the lock file. So a process that gets the lock must check that the file is still at this path.
 lock() {

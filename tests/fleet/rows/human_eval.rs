@@ -16,7 +16,7 @@ use crate::scenario::{HOSTS, Scenario, hosts_beside};
 
 const TASKS: u64 = 164;
 
-/// Three samples of each task take some minutes on two processors.
+/// Three samples of each task take some minutes on two CPUs.
 const PATIENCE: Duration = Duration::from_mins(15);
 
 /// A script that checks that pandas reads the same data from both result files, and then prints pass@1 and pass@3 as

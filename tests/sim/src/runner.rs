@@ -1,4 +1,4 @@
-//! Runs many schedules, on as many threads as the machine has processors. Each schedule runs on one thread.
+//! Runs many schedules, on as many threads as the machine has CPUs. Each schedule runs on one thread.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

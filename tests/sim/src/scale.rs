@@ -1,4 +1,4 @@
-//! Measures the coordinator's processor time for a step, in a fleet of thousands of workers without faults.
+//! Measures the coordinator's CPU time for a step, in a fleet of thousands of workers without faults.
 //!
 //! Coordinator and workers are the real ones. The work of the store and the broker would happen on other machines, and
 //! does not count.
@@ -36,7 +36,7 @@ const TIMEOUT: Duration = Duration::from_hours(1);
 pub struct Measured {
     /// Steps that passed during the measurement.
     pub steps: usize,
-    /// The coordinator's processor time.
+    /// The coordinator's CPU time.
     pub coordinator: Duration,
 }
 
@@ -83,7 +83,7 @@ async fn measure_steps(workers: usize, steps: usize, dir: &Path) -> Measured {
     until_passed(&world, before + steps / 16).await;
     assert_eq!(world.violations(), Vec::<String>::new());
     assert_eq!(world.counted(LiveChecks::joined), workers, "files: a worker with a step has {FILES} open");
-    // The coordinator's share of the real time is also its share of the processor time.
+    // The coordinator's share of the real time is also its share of the CPU time.
     let share = process.busy().as_secs_f64() / began.elapsed().as_secs_f64();
     let coordinator = processor_time().saturating_sub(used).mul_f64(share);
     Measured { steps: world.counted(LiveChecks::passed) - before, coordinator }
@@ -112,7 +112,7 @@ fn start_fleet(workers: usize, dir: &Path) -> (World, SimBroker, Fleet) {
     (world, broker, fleet)
 }
 
-/// The processor time that this process has used.
+/// The CPU time that this process has used.
 fn processor_time() -> Duration {
     let time = rustix::time::clock_gettime(ClockId::ProcessCPUTime);
     Duration::try_from(time).expect("time does not run backwards")

@@ -1,4 +1,4 @@
-//! A worker admits steps by their memory, processors and devices, whatever a coordinator sends it.
+//! A worker admits steps by their memory, CPUs and devices, whatever a coordinator sends it.
 
 use longshore_engine::ContainerName;
 use longshore_protocol::capabilities::Capability;

@@ -39,7 +39,7 @@ pub(crate) struct Noisy {
     fleet: Fleet,
     /// How many times the probe has joined the fleet.
     joined: u64,
-    /// RabbitMQ's log, which has every alarm. Asking the broker would cost a second of processor time and miss alarms.
+    /// RabbitMQ's log, which has every alarm. Asking the broker would cost a second of CPU time and miss alarms.
     broker_log: PathBuf,
     parts: Parts,
     /// The baseline's figures of the last run.
