@@ -14,7 +14,7 @@ cd "$root"
 demo=$target/demo
 services=$demo/services
 longshore=${LONGSHORE_TEST_BINARY:-$target/debug/longshore}
-# One for each checkout: their demos may use the same broker.
+# Each checkout has its own virtual host, because the demos of several checkouts may share a broker.
 vhost=longshore-demo-$(printf %s "$demo" | sha256sum | cut -c1-8)
 
 # ---- cleanup ----------------------------------------------------------------------
@@ -82,8 +82,8 @@ make_vhost() {
 
 # ---- fleet --------------------------------------------------------------------------------
 
-# start NAME ARGUMENTS...: starts a daemon in its own session. So only this script gets a Ctrl-C, and stops the fleet in
-# order. LONGSHORE_SERVICES marks it, so that services.sh finds it if this script is killed.
+# start NAME ARGUMENTS...: starts a daemon in its own session. So only this script gets a Ctrl-C, and stops the fleet
+# gracefully. LONGSHORE_SERVICES marks it, so that services.sh finds it if this script is killed.
 start() {
     local name=$1
     shift
@@ -133,7 +133,7 @@ say "broker and engine (starts those that do not run)"
 start_services
 make_vhost
 say "base image longshore-demo/debian-cc:bookworm"
-# Beside the build: it mostly waits for downloads and for the disk.
+# Make the base image while cargo builds, because making it mostly waits for downloads and for the disk.
 # shellcheck disable=SC2016  # the inner shell expands it
 in_group bash -ec 'scripts/base-image.sh debian-cc & [ "$1" ] || cargo build --locked; wait $!' - "${LONGSHORE_TEST_BINARY:-}"
 unpack_zlib

@@ -3,7 +3,7 @@
 #
 #   fuzz.sh [SECONDS] [TARGET,...]     600 seconds for each by default; the targets are the folders of tests/fuzz/inputs
 #
-# What it learns stays in target/fuzz for the next call. An input that finds a bug belongs into tests/fuzz/inputs.
+# The corpus stays in target/fuzz for the next run. Add any input that reveals a bug to tests/fuzz/inputs.
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
 . "$(dirname "$0")/lib/common.sh"
@@ -30,14 +30,14 @@ if [ -d "$work/pipeline" ]; then
     done
 fi
 
-# A bug in the unpacking of archives must not have root's rights.
+# Do not fuzz as root, so that a bug in archive unpacking cannot act with root's permissions.
 as=()
 if [ "$(id -u)" = 0 ]; then
     chown -R nobody "$work"
     as=(setpriv --reuid nobody --regid nogroup --clear-groups)
 fi
 cd "$work"
-# An input that takes 10 s or 2 GiB is a finding too.
+# An input that takes 10 s or 2 GiB also counts as a bug.
 # shellcheck disable=SC2016  # the inner shell expands them
 printf '%s\n' "${targets[@]}" | xargs -P "$(nproc)" -n 1 "${as[@]}" sh -c 'FUZZ_TARGET=$2 ./fuzzer "$2/corpus" -max_len=8192 \
     -max_total_time="$1" -timeout=10 -rss_limit_mb=2048 -print_final_stats=1 -artifact_prefix="$2/found/" >"$2/log" 2>&1 || true' \

@@ -1,4 +1,4 @@
-"""A checkout equals a clone."""
+"""The coordinator's checkout of a commit must equal a fresh clone."""
 
 import hashlib
 import json
@@ -191,14 +191,14 @@ def test_submodules_follow_their_settings(gitea, fleet, app, tmp_path):
 
 @pytest.fixture
 def gitea_with_new_git(monkeypatch):
-    """Gitea offers SHA-256 only with git 2.42 or newer. conda-forge installs one beside it."""
+    """Gitea offers SHA-256 only with git 2.42 or newer. conda-forge installs such a git next to Gitea."""
     beside = Path(shutil.which("gitea")).resolve().parent
     git = shutil.which("git", path=f"{beside}:{os.environ['PATH']}")
     with tempfile.TemporaryDirectory(dir="/tmp") as folder:
         Path(folder).chmod(0o755)
         libraries = re.findall(r"=> (\S+/\.\./lib/\S+)", subprocess.check_output(["ldd", git], text=True))
         subprocess.run(["install", "-D", "-t", f"{folder}/lib", git, *libraries], check=True)
-        # Otherwise it would start the helpers of the machine's older git.
+        # Without these links, the new git would start the helper programs of the machine's older git.
         for helper in ["git-upload-pack", "git-receive-pack"]:
             Path(folder, "lib", helper).symlink_to("git")
         wrapper = Path(folder, "git")

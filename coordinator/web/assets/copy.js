@@ -1,11 +1,12 @@
-// Copies a selection in the log. The page has only the rows in sight, so the lines between its ends are fetched.
+// Copies a selection in the log. Only the visible rows are in the DOM, so the lines between the selection's ends are
+// fetched.
 
 import { plain } from "./ansi.js";
 
-/** More is a file rather than a selection. */
+/** The most lines that can be copied. Anything longer should be downloaded as a file. */
 const LINES_MAX = 200000;
 
-/** Where an end of a selection is: `[line, character]`. Outside the rows it is `outside`. */
+/** The position of one end of a selection, as `[line, character]`. Returns `outside` if it is not in a row. */
 function placeOf(node, offset, outside) {
   const row = (node instanceof Element ? node : node.parentElement).closest(".row");
   if (!row?.dataset.line) return outside;
@@ -22,7 +23,7 @@ function cut(texts, from, to) {
   return shown.join("\n").slice(from);
 }
 
-/** `say` tells the user how it goes. */
+/** Makes copying include selected lines that are not in the DOM. `say` shows the user a progress message. */
 export function copyWhole(viewport, lines, say) {
   let fetched = { key: null, text: "" };
   viewport.addEventListener("keydown", (event) => {
@@ -35,7 +36,7 @@ export function copyWhole(viewport, lines, say) {
     if (!range || ![range.startContainer, range.endContainer].some((end) => viewport.contains(end))) return;
     const [first, from] = placeOf(range.startContainer, range.startOffset, [1, 0]);
     const [last, to] = placeOf(range.endContainer, range.endOffset, [lines.total, Infinity]);
-    // A line that has not ended has no number, and is in sight as a whole.
+    // An unfinished line has no line number, but all of its text is in the DOM.
     if (range.startContainer.parentElement?.closest(".row")?.dataset.line === "") return;
     event.preventDefault();
     const [key, count] = [[first, from, last, to].join(), last - first + 1];
@@ -50,7 +51,7 @@ export function copyWhole(viewport, lines, say) {
     const texts = await lines.texts(first, last).catch(() => null);
     if (!texts) return say("Not copied: the lines cannot be fetched.");
     fetched = { key, text: cut(texts, from, to) };
-    // Browsers allow that only for some seconds after a key was pressed.
+    // Browsers allow copying only for a few seconds after a key press.
     if (!document.execCommand("copy")) say("The lines have now loaded. Copy again.");
   });
 }

@@ -1,8 +1,8 @@
-// The lines of one log, of which the browser only has those that were looked at lately.
+// The lines of one log. The browser keeps only the lines that were viewed recently.
 
 const PAGE = 200;
 const KEPT_MAX = 20000;
-/** A stream with more lines a second is dropped for a moment: nobody reads them, and the tab would hang. */
+/** Above this many lines per second, the stream is closed briefly. Nobody reads that fast, and the tab would hang. */
 const FLOOD = 2000;
 const AGAIN_MS = 1000;
 
@@ -15,7 +15,7 @@ export class Lines {
   closed = false;
   /** The lines that have not ended, by stream. */
   partial = new Map();
-  /** What is missing, and why. */
+  /** Messages that say which parts of the log are missing, and why. */
   notes = new Set();
   #known = new Map();
   #asked = new Set();
@@ -27,7 +27,7 @@ export class Lines {
     document.addEventListener("visibilitychange", () => this.follow());
   }
 
-  /** Asks one of the log's routes. */
+  /** Sends a request to one of the log's API routes. */
   async ask(route, query, signal) {
     const url = `${this.api}/${route}?${new URLSearchParams({ attempt: this.attempt, ...query })}`;
     const answer = await fetch(url, { signal });
@@ -57,7 +57,7 @@ export class Lines {
     this.total = Math.max(this.total, total);
     this.closed ||= closed;
     for (const event of events) this.#take(event);
-    // The log has it, but the server cannot read it.
+    // The line exists in the log, but the server cannot read it.
     if (from <= total && !this.#known.has(from)) this.#known.set(from, { text: "…" });
   }
 
@@ -68,7 +68,7 @@ export class Lines {
     return texts.length > last - first ? texts : null;
   }
 
-  /** The same from the server. They are not kept. */
+  /** Fetches the texts of these lines from the server, without caching them. */
   async texts(first, last) {
     let texts = [];
     while (first + texts.length <= last) {
@@ -81,7 +81,7 @@ export class Lines {
     return texts;
   }
 
-  /** Follows the log's end while it is open and the tab is seen. */
+  /** Streams new lines while the log is unfinished and the browser tab is visible. */
   follow() {
     this.#events?.close();
     if (this.closed || document.hidden) return;

@@ -1,22 +1,22 @@
-// Scrolls through any number of rows, of which only those in sight exist. A row has one line until it was drawn.
+// Virtual scrolling: only the visible rows exist in the DOM. A row is assumed to be one line high until it is drawn.
 
 const HEIGHT = 20;
-/** Rows that are drawn above and below, so that fast scrolling shows no holes. */
+/** How many extra rows are drawn above and below the viewport, so that fast scrolling shows no holes. */
 const MARGIN = 30;
-/** Browsers draw nothing much higher. Beyond it, a pixel of the scroll bar stands for several. */
+/** Browsers cannot draw a much taller element. For taller content, each scrolled pixel stands for several. */
 const PIXELS_MAX = 8000000;
-/** Higher rows that are remembered. Each look-up goes through them. */
+/** How many heights of multi-line rows are remembered. The limit matters because every lookup scans them. */
 const MEASURED_MAX = 2000;
 
 export class Rows {
   #count = 0;
-  /** What is in sight begins so many pixels below the top of this row. It stays there when other rows grow. */
+  /** The viewport starts `below` pixels below the top of `row`, and stays there when other rows grow. */
   #anchor = { row: 0, below: 0 };
-  /** The scroll position that belongs to that. */
+  /** The scroll position that corresponds to `#anchor`. */
   #scrolled = 0;
-  /** By row: the pixels that it has beyond one line. */
+  /** For each row, how many pixels taller than one line it is. */
   #extra = new Map();
-  /** By key: `{row, node}`. */
+  /** The rows that are in the DOM, as a map from key to `{row, node}`. */
   #drawn = new Map();
 
   /** `moved` is called when the user has scrolled. */
@@ -28,7 +28,7 @@ export class Rows {
       this.#anchorAt(this.#scrolled * this.#scale());
       moved();
     });
-    // With a scale, the browser's own steps would skip rows.
+    // When one pixel of the scroll bar stands for several, the browser's own scroll steps would skip rows.
     const move = (event, pixels) => {
       if ((this.#scale() === 1 && Number.isFinite(pixels)) || !pixels || event.ctrlKey) return;
       event.preventDefault();
@@ -42,7 +42,7 @@ export class Rows {
     viewport.addEventListener("keydown", (event) => {
       const page = viewport.clientHeight - HEIGHT;
       const steps = { ArrowDown: HEIGHT, ArrowUp: -HEIGHT, PageDown: page, PageUp: -page };
-      // The browser would animate these two, and stop on the way when a resize sets the position.
+      // The browser would animate Home and End, and stop halfway if a resize sets the scroll position.
       move(event, { ...steps, End: Infinity, Home: -Infinity }[event.key]);
     });
   }
@@ -62,7 +62,7 @@ export class Rows {
     this.#scroll();
   }
 
-  /** Brings a row into sight, below this part of the viewport. */
+  /** Scrolls to a row. `part` is the fraction of the viewport's height that remains above it. */
   show(row, part) {
     const above = row < this.#count ? Math.floor((part * this.viewport.clientHeight) / HEIGHT) * HEIGHT : null;
     this.#anchor = { row: Math.min(row, this.#count), below: -(above ?? this.viewport.clientHeight) };
@@ -71,7 +71,7 @@ export class Rows {
 
   /** `describe(row)` returns `[key, make]`. A row is only made again if its key has changed. */
   draw(describe) {
-    // Rows that turn out higher or lower than was thought bring others into sight.
+    // Draw again if rows turn out taller or shorter than assumed, because other rows may then become visible.
     for (let round = 0; round < 3 && this.#drawOnce(describe); round++);
   }
 
@@ -84,7 +84,7 @@ export class Rows {
       drawn.set(key, { row, node: this.#drawn.get(key)?.node ?? make() });
     }
     const inSight = [...drawn.values()];
-    // A selection would end with the rows in which it begins and ends.
+    // Keep the rows in which the selection begins and ends, because removing them would destroy the selection.
     const ends = [getSelection().anchorNode, getSelection().focusNode];
     for (const [key, old] of this.#drawn) {
       const isKept = !drawn.has(key) && (old.row < from || old.row >= to) && ends.some((end) => old.node.contains(end));
@@ -157,7 +157,7 @@ export class Rows {
   #scroll() {
     this.spacer.style.height = `${Math.min(this.#offsetOf(this.#count), PIXELS_MAX)}px`;
     const wanted = this.#top() / this.#scale();
-    // Setting it ends a flick of a finger.
+    // Set scrollTop only if necessary, because setting it stops momentum scrolling on a touch screen.
     if (Math.abs(this.viewport.scrollTop - wanted) >= 1) this.viewport.scrollTop = wanted;
     this.#scrolled = this.viewport.scrollTop;
   }
