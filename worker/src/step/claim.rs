@@ -44,7 +44,7 @@ pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>) {
                 BrokerError::Refused { .. } => return context.fail(error.into()),
                 BrokerError::Closed => return,
                 BrokerError::Lost { .. } => {
-                    tracing::info!(%error, "lost the subscription to the job queues; subscribing again")
+                    tracing::info!(%error, "lost the subscription to the job queues; subscribing again");
                 }
             }
         }

@@ -8,8 +8,8 @@ use longshore_engine::Engine;
 
 use super::shared::{PushedManifest, Shared};
 
-/// How long a pushed manifest is kept if the coordinator has not ordered its snapshot's removal. The snapshot might
-/// have been removed from the Engine by hand while a run still needs it.
+/// The minimum time after a push for which a snapshot stays in the registry, unless the coordinator orders its removal.
+/// If somebody deletes the local copy by hand, a run can still fetch the snapshot during this time.
 const UNRELEASED_FOR: Duration = Duration::from_hours(24);
 
 /// Deletes unneeded manifests periodically, until the future is dropped. Returns at once if the worker has no registry.

@@ -1,7 +1,7 @@
 //! Decides which copy of an image a run accepts, and when the run must pin the image for all its steps (P24).
 
 use longshore_protocol::PoolName;
-use longshore_protocol::capabilities::{Capabilities, Capability};
+use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::pull::{ImageRules, PinnedImage, PullPolicy};
 
 use super::Core;
@@ -99,7 +99,7 @@ impl Core {
         if run.images.is_empty() || !self.slots.of_pool(&spec.pool).is_partly_upgraded() {
             return Capabilities::NONE;
         }
-        let needed = Capabilities::of_second_queue().with_if(run.pipeline.has_other_images, Capability::Pull);
+        let needed = run.pipeline.needs_for_pins;
         let mut newer = self.slots.able(&spec.pool, needed);
         let can_take = newer.any(|(_, worker)| worker.slots > 0 && worker.capacity.gpus >= spec.features.shape.gpus);
         if can_take { needed } else { Capabilities::NONE }

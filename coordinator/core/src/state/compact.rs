@@ -10,7 +10,7 @@ use longshore_pipeline::{
     SourceDir, When,
 };
 use longshore_protocol::cache::RecipeHash;
-use longshore_protocol::capabilities::Capabilities;
+use longshore_protocol::capabilities::{Capabilities, Capability};
 use longshore_protocol::job::{Command, StepSpec};
 use longshore_protocol::{BlobHash, StepName};
 
@@ -30,8 +30,8 @@ pub(crate) struct CompactPipeline {
     /// The capabilities that a worker must have to get any of the pipeline's steps (P28).
     pub(crate) needs: Capabilities,
     pub(crate) has_cleanup: bool,
-    /// Whether any step has a service image, or a build with a base image.
-    pub(crate) has_other_images: bool,
+    /// The capabilities that a worker needs in order to obey the pins of all the pipeline's images (P24).
+    pub(crate) needs_for_pins: Capabilities,
     /// The step definitions, at the same indices as the run's steps. A rebuild has no definition, so a dummy entry
     /// fills its index if matrix instances were appended after it.
     pub(crate) steps: Vec<CompactStep>,
@@ -113,6 +113,7 @@ impl CompactPipeline {
             let common = before.map_or_else(|| Arc::new(common), |before| Arc::clone(&before.common));
             steps.push(CompactStep { name: step.name.clone(), cached, text, common });
         }
+        let mut other_images = pipeline.steps.iter().flat_map(|step| step.spec.features.other_images());
         Self {
             name: pipeline.name.clone(),
             labels: pipeline.labels.clone(),
@@ -121,7 +122,7 @@ impl CompactPipeline {
             group: pipeline.concurrency.clone(),
             is_extended: pipeline.is_extended(),
             needs: pipeline.needs(),
-            has_other_images: pipeline.steps.iter().any(|step| step.spec.features.other_images().next().is_some()),
+            needs_for_pins: Capabilities::of_second_queue().with_if(other_images.next().is_some(), Capability::Pull),
             has_cleanup: pipeline.steps.iter().any(|step| !step.when.is_passed()),
             steps,
         }

@@ -58,7 +58,7 @@ impl Declared {
         for queue in queues {
             match self.declare(session, std::slice::from_ref(&queue)).await {
                 Err(error @ BrokerError::Refused { .. }) => {
-                    tracing::warn!(%error, "a queue now exists with different settings")
+                    tracing::warn!(%error, "a queue now exists with different settings");
                 }
                 other => other?,
             }
