@@ -131,7 +131,7 @@ impl<'a> Run<'a> {
     /// The records of a step's rows, as `longshore results --format jsonl` prints them.
     pub async fn results(&self, step: &str) -> Vec<Value> {
         let printed = self.fleet.cli(&["results", &self.id.to_string(), step, "--format", "jsonl"]).await;
-        let records = printed.lines().filter(|line| !line.starts_with("longshore: the run goes on"));
+        let records = printed.lines().filter(|line| !line.starts_with("longshore: the run is still in progress"));
         records.map(|line| serde_json::from_str(line).unwrap_or_else(|e| panic!("{e}: {line}"))).collect()
     }
 

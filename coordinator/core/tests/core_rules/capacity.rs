@@ -68,7 +68,7 @@ fn one_host_makes_room_for_a_large_step_while_the_others_stay_busy() {
     let (small, first) = core.submit(many("s", 20, 8));
     assert_eq!(first.queues(), ["a", "b", "a", "b"].map(own_queue));
     let (large, _) = core.submit(vec![sized(16, step("large"))]);
-    assert!(core.explained(large, "large").contains("worker b keeps room"));
+    assert!(core.explained(large, "large").contains("worker b is reserving capacity"));
     let mut pass = |worker, step| names(&core.run(worker, &claim(small, step, 1), Outcome::Passed));
     assert_eq!(pass("b", "s1"), [""; 0]);
     assert_eq!(pass("a", "s0"), ["s4"]);

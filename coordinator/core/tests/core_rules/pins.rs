@@ -172,7 +172,7 @@ fn an_older_worker_in_the_pool_does_not_turn_pins_off() {
 #[test]
 fn a_pinned_service_avoids_older_workers_until_the_upgrade_is_rolled_back() {
     let mut core = fleet(&["new"]);
-    core.join_host("old", 4, "default");
+    core.join_current("old", "old", 4);
     let (run, _) = core.submit_file(&format!("steps:\n- {{name: x, {DB}}}\n- {{name: y, {DB}}}"));
     find(&mut core, "new", run, "base");
     let jobs = find(&mut core, "new", run, "db").jobs();
