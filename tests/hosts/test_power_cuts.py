@@ -322,8 +322,11 @@ def test_a_remote_worker_does_not_use_the_layers_of_half_a_pull(user):
             user.ok("cancel", "last")
             host.cut_power(while_off=lambda: sizes.extend(host.sizes("second")))
         assert sizes == [0]
-        registry.held_layer = None
+        # The sibling shares only the lowest layer. A pull of all layers could fail and release the damaged ones.
+        sibling = {"image": registry.push("sibling", "whole"), "run": "echo saw-$(cat /version)"}
         with registry.serving(host.engine):
+            assert "saw-whole" in user.run(sibling).text
+            registry.held_layer = None
             assert "saw-whole second" in user.run(step).text
 
 
