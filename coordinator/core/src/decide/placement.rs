@@ -91,7 +91,7 @@ impl Core {
     pub(super) fn queue_anywhere(&self, run: &Run, index: usize, sized: Option<&SizedStep>) -> Option<JobQueue> {
         let pool = &run.planned(index).spec.pool;
         let needs = run.pipeline.needs.union(self.needed_for_pins(run, index));
-        if let Lane::Pool(pool) = self.lane_anywhere(run, index) {
+        if let Lane::Pool(pool) = Lane::anywhere(pool, needs, run.size(index)) {
             let shared = if needs.is_empty() { JobQueue::Pool } else { JobQueue::Pool2 };
             return self.pool_has_room(&pool).then(|| shared(pool));
         }
