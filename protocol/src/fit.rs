@@ -36,7 +36,7 @@ impl MadeWith {
             (self.shape.sudo != step.features.shape.sudo, "only one of the two has `sudo`"),
             (self.shape != step.features.shape, "it has other `caches`, `shm`, `tmpfs` or `ulimits`"),
             (!step.features.shares_containers(), "it does not know the step's services"),
-            (step.features.entrypoint, "only an image or a snapshot says what the entrypoint is"),
+            (step.features.entrypoint, "the entrypoint can only be read from an image or a snapshot"),
         ];
         misfits.into_iter().find_map(|(is_so, because)| is_so.then_some(because))
     }

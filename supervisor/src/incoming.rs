@@ -68,7 +68,7 @@ impl<'a> Incoming<'a> {
         let mut fds = [PollFd::from_borrowed_fd(socket, PollFlags::IN)];
         let seconds = i64::try_from(self.patience_ms / 1000 + 1).unwrap_or(i64::MAX);
         match poll(&mut fds, Some(&Timespec { tv_sec: seconds, tv_nsec: 0 })) {
-            Ok(0) => Err(io::Error::new(io::ErrorKind::TimedOut, "the worker says nothing any more")),
+            Ok(0) => Err(io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for the worker")),
             Ok(_) | Err(Errno::INTR) => Ok(()),
             Err(error) => Err(error.into()),
         }

@@ -108,9 +108,11 @@ pub(crate) fn explain(start: &StartCommand, error: &SpawnError) -> CannotStart {
             (None, Fault::Request, format!("working directory {workdir:?}: {error}"))
         }
         SpawnError::Exec(error) => match error.raw_os_error() {
-            Some(libc::ENOENT) if program.contains('/') => {
-                (Some(127), Fault::Request, format!("{program}: no such file or directory, or its interpreter is none"))
-            }
+            Some(libc::ENOENT) if program.contains('/') => (
+                Some(127),
+                Fault::Request,
+                format!("{program}: no such file or directory, or its interpreter is missing"),
+            ),
             Some(libc::ENOENT) => (Some(127), Fault::Request, format!("{program}: not found in PATH")),
             Some(libc::ENOMEM | libc::EAGAIN | libc::ENFILE | libc::EIO) => {
                 (None, Fault::Container, format!("{program}: {error}"))

@@ -59,8 +59,8 @@ impl Watcher<'_> {
         Ok(self.service.save(changes).await?)
     }
 
-    /// Collects information about an event's commit, asks the `rules` module what to do with the event, and carries out
-    /// the decision.
+    /// Collects information about an event's commit, asks the `rules` module what to do with the event, and submits
+    /// runs for the pipeline files that the rules select, if any.
     async fn work_on(&mut self, trigger: &mut Trigger, changes: &mut DocumentChanges) -> Result<Conclusion, Problem> {
         if trigger.commit.is_empty() && !self.resolve(trigger).await? {
             return Ok(Conclusion::Dismissed("there is no such branch or tag".to_owned()));

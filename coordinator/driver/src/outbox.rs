@@ -96,12 +96,12 @@ impl Publisher {
         Self { broker, topology, store, newest_rows, renewed, reports, declared: BTreeSet::new() }
     }
 
-    /// Publishes until it is dropped or the writer is gone.
+    /// Publishes the outbox's messages to the broker, until this future is dropped or the writer task has stopped.
     pub(crate) async fn run(mut self) {
         let mut last = 0;
         let mut wait = BACKOFF;
         loop {
-            // Mark the value as seen before reading the outbox, so that a row that is added in between wakes this task
+            // Mark `newest_rows` as seen before reading the outbox, so that a row added in between wakes this task
             // again.
             let newest = self.newest_rows.borrow_and_update().clone();
             match self.publish_after(last, newest).await {
@@ -138,7 +138,7 @@ impl Publisher {
         match self.broker.publish(messages(&rows)).await {
             Ok(()) => self.report(rows.into_iter().map(confirmed).collect()).await,
             Err(PublishError::Returned { .. }) => {
-                // Declare the pools' queues again: if somebody deleted one, its jobs would be returned for ever.
+                // Declare the pools' queues again: the broker keeps returning jobs whose queue was deleted.
                 self.declared.clear();
                 self.declare_pools(&rows).await?;
                 self.publish_one_by_one(rows).await?;

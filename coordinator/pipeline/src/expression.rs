@@ -188,7 +188,7 @@ pub(super) fn items_of(value: &Value) -> Result<Vec<Item>, Failure> {
 }
 
 fn no_value() -> Failure {
-    Failure::Other("has an entry that is no text, number or boolean".to_owned())
+    Failure::Other("has an entry that is not a string, number or boolean".to_owned())
 }
 
 /// Rewrites `matrix.python-version` as `matrix["python-version"]`. The dash stays a subtraction if `has` says that

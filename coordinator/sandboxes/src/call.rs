@@ -45,7 +45,7 @@ pub(crate) enum Frame {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CallError {
     /// The connection broke. The call may or may not have reached the sandbox.
-    #[error("the connection to its worker broke off")]
+    #[error("the connection to its worker was lost")]
     BrokeOff(#[from] io::Error),
     #[error(transparent)]
     Failed(Failure),

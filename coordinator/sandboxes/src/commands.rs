@@ -79,7 +79,7 @@ impl Following {
                 Ok(Frame::Reply(Reply::Ended(ended))) => (0, Output::Ended(ended)),
                 Ok(Frame::Reply(_)) => return Err(SandboxError::unexpected()),
                 Err(CallError::BrokeOff(_)) => {
-                    // Look the sandbox up again, because a new term may have reloaded its record.
+                    // Look the sandbox up again, because its record is reloaded after a leader election.
                     self.sandbox = self.sandboxes.find(&self.sandbox.record().id).await?;
                     let again = Call::Attach { process: Which::Pid(self.pid), from: self.at };
                     self.connection = self.sandboxes.ask(&self.sandbox, &again).await?.1;

@@ -65,7 +65,7 @@ async fn read(client: &Client, run: RunId, step: &StepName) -> Result<Vec<String
     loop {
         // Do not reconnect if the stream breaks, because an unreadable log would fail at the same position again.
         let Next::Item((_, item)) = log.next().await? else {
-            return Err(ClientError::BadResponse { reason: "it broke off".to_owned() });
+            return Err(ClientError::BadResponse { reason: "it ended early".to_owned() });
         };
         match item {
             LogItem::Lines(some) => lines.extend(some.tail(TAIL_LINES).into_iter().map(|line| sanitize(line, false))),
@@ -108,7 +108,7 @@ mod tests {
         let text = "oh".to_owned();
         let gap = LogEvent::Gap { step, attempt: Attempt::FIRST, gap: Missing::EndUnknown, text };
         assert_eq!(tail_of(&[gap.clone(), LogEvent::End], true).await, Some(vec!["oh".to_owned()]));
-        assert_eq!(tail_of(std::slice::from_ref(&gap), true).await, None, "it broke off");
+        assert_eq!(tail_of(std::slice::from_ref(&gap), true).await, None, "it ended early");
         assert_eq!(tail_of(&[gap], false).await, None, "it is silent");
     }
 }

@@ -255,7 +255,7 @@ pub fn message(message: &impl Serialize, out: &mut Vec<u8>) {
 pub fn header([a, b, c, d, kind]: [u8; 5]) -> io::Result<(Kind, usize)> {
     let kind = [Kind::Message, Kind::Data, Kind::Stderr].get(usize::from(kind)).copied();
     let length = (u32::from_le_bytes([a, b, c, d]) as usize).checked_sub(1).filter(|it| *it <= PAYLOAD_BYTES_MAX);
-    kind.zip(length).ok_or_else(|| io::Error::new(ErrorKind::InvalidData, "no frame of a call, or too long a one"))
+    kind.zip(length).ok_or_else(|| io::Error::new(ErrorKind::InvalidData, "invalid or oversized call frame"))
 }
 
 #[cfg(test)]

@@ -277,7 +277,7 @@ mod tests {
             ("", FILE, "x", "has no name"),
             ("h", LINK, "/etc/passwd", "is a hard link out of the target"),
             ("h", LINK, "../../etc/passwd", "is a hard link out of the target"),
-            ("h", LINK, ".", "is a hard link to what is no file of the target"),
+            ("h", LINK, ".", "is a hard link, but not to a file in the target"),
             ("h", LINK, "", "is a link to nothing"),
             ("l", EntryType::Symlink, "", "is a link to nothing"),
             ("sda", EntryType::Block, "", "is a device"),

@@ -67,16 +67,16 @@ pub enum Refusal {
     #[error("is a hard link out of the target")]
     HardLinkOut,
     /// A hard link names something that is not there, or cannot be linked.
-    #[error("is a hard link to what is no file of the target")]
+    #[error("is a hard link, but not to a file in the target")]
     HardLinkToNoFile,
     /// The parent directory of a hard link's target cannot be resolved.
     #[error("is a hard link to nothing: {0}")]
     HardLinkToNothing(WalkError),
     /// A link would replace a non-empty directory of the image, which might contain the image's shell.
-    #[error("is a link, and {} a directory that is not empty", absolute(.0))]
+    #[error("is a link, but {} is a non-empty directory", absolute(.0))]
     ReplacesDirectory(PathBuf),
     /// The directory of the entry or target cannot be resolved.
-    #[error("has no place: {0}")]
+    #[error("cannot be created: {0}")]
     NoDirectory(WalkError),
 }
 

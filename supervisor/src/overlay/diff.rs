@@ -269,7 +269,7 @@ impl Diff {
         let before = Details::read(&source, prefix)?;
         let before = before.ok_or_else(|| Obstacle::Irreversible.at(path, "was a special file"))?;
         if before.is_linked {
-            return Err(Obstacle::HardLink.at(path, "was changed, and had other names"));
+            return Err(Obstacle::HardLink.at(path, "was changed, and had hard links"));
         }
         let bytes = before.original.bytes;
         match now {

@@ -156,7 +156,7 @@ fn regular(options: &mut OpenOptions, path: &Path) -> io::Result<File> {
     match file.metadata()? {
         found if found.is_file() => Ok(file),
         found if found.is_dir() => Err(ErrorKind::IsADirectory.into()),
-        _ => Err(io::Error::new(ErrorKind::InvalidInput, "is no regular file")),
+        _ => Err(io::Error::new(ErrorKind::InvalidInput, "is not a regular file")),
     }
 }
 

@@ -87,7 +87,7 @@ impl Layers for FakeEngine {
                 (Some(LayerPiece::Begin(_)), _) => sent.push(Vec::new()),
                 (Some(LayerPiece::Data(bytes)), Some(layer)) => layer.extend_from_slice(&bytes),
                 (Some(LayerPiece::End), _) => break,
-                (Some(LayerPiece::Data(_)) | None, _) => return Err(refused(400, "the layers broke off")),
+                (Some(LayerPiece::Data(_)) | None, _) => return Err(refused(400, "the stream of layers ended early")),
             }
         }
         let mut state = self.enter("load").await?;

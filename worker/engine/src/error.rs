@@ -134,7 +134,7 @@ pub enum EngineError {
         reason: String,
     },
     /// The files to be injected could not be read: a blob that ended early, say.
-    #[error("the tar to be injected broke off: {reason}")]
+    #[error("copying a tar into the container was interrupted: {reason}")]
     Input {
         /// The reader's error message.
         reason: String,

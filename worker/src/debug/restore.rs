@@ -138,6 +138,6 @@ async fn show(running: Running, user: &User) -> Result<bool, Failed> {
         // P16: acknowledge the output. Otherwise the supervisor's buffer would fill up, and the command would block.
         spooled.send_modify(|offsets| *offsets.of_mut(piece.stream) += piece.bytes.len() as u64);
     }
-    let exit = exit.await.map_err(|_| Failed("no exit code came".to_owned()))??;
+    let exit = exit.await.map_err(|_| Failed("no exit code was received".to_owned()))??;
     Ok(exit.status == ExitStatus::Code(0))
 }

@@ -298,7 +298,7 @@ mod container_name {
 
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<ContainerName, D::Error> {
         let name = String::deserialize(deserializer)?;
-        ContainerName::parse(&name).ok_or_else(|| de::Error::custom(format!("{name:?} is no container's name")))
+        ContainerName::parse(&name).ok_or_else(|| de::Error::custom(format!("{name:?} is not a container name")))
     }
 }
 

@@ -135,7 +135,7 @@ impl Gate {
         let uri = proxy.uri();
         let failed = |why: &dyn std::fmt::Display| unreachable(target, format!("the operator's proxy: {why}"));
         if uri.scheme_str() != Some("http") {
-            return Err(failed(&"only one at http:// can be used"));
+            return Err(failed(&"only http:// proxies are supported"));
         }
         let name = uri.host().unwrap_or_default().trim_matches(['[', ']']);
         let addresses = self.resolve(name, uri.port_u16().unwrap_or(80)).await.map_err(|error| failed(&error))?;

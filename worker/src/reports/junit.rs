@@ -86,8 +86,8 @@ pub(super) fn read(
             Event::DocType(declared) if memchr::memmem::find(&declared, b"<!ENTITY").is_some() => {
                 return Err("it declares entities, which are never expanded".to_owned());
             }
-            Event::Eof if !parser.open.is_empty() => return Err("it breaks off before its end".to_owned()),
-            Event::Eof if parser.root.is_none() => return Err("it is empty, or no XML".to_owned()),
+            Event::Eof if !parser.open.is_empty() => return Err("it is truncated".to_owned()),
+            Event::Eof if parser.root.is_none() => return Err("it is empty, or not XML".to_owned()),
             Event::Eof => return Ok(()),
             Event::Empty(_) | Event::Comment(_) | Event::Decl(_) | Event::PI(_) | Event::DocType(_) => {}
         }
@@ -113,7 +113,7 @@ impl Parser {
             return Err(format!("it nests more than {DEPTH_MAX} elements"));
         }
         if self.open.is_empty() && !matches!(name.as_ref(), b"testsuites" | b"testsuite") {
-            return Err("it is no JUnit report, which begins with `testsuites` or `testsuite`".to_owned());
+            return Err("it is not a JUnit report, which begins with `testsuites` or `testsuite`".to_owned());
         }
         self.root.get_or_insert_with(|| attribute(element, "name"));
         let open = match (name.as_ref(), &mut self.case) {

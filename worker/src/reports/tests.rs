@@ -28,7 +28,8 @@ fn a_bad_file_is_named_and_the_others_count() {
         [ONE, b"", &ONE[..ONE.len() - 12], laughs, b"<html/>", b"<testsuite>\n</a>", deep.as_bytes(), many.as_bytes()];
     let (cases, problems) = of_files(&files);
     assert_eq!(cases, [TestCase { suite: "s".into(), name: "t".into(), ms: 1_234_500, ..TestCase::default() }]);
-    let reasons = ["1.xml: it is empty", "breaks off", "entities", "no JUnit", "line 2", "nests", "more than 500000"];
+    let reasons =
+        ["1.xml: it is empty", "is truncated", "entities", "not a JUnit", "line 2", "nests", "more than 500000"];
     assert_eq!(problems.len(), reasons.len(), "{problems:?}");
     problems.iter().zip(reasons).for_each(|(problem, reason)| assert!(problem.contains(reason), "{problem}"));
 }

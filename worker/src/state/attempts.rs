@@ -197,7 +197,7 @@ impl Attempts {
         }
     }
 
-    /// P19: records that the attempt takes the parked container. The entry is written but not synced. That is enough,
+    /// P19: records that the attempt takes over a finished step's idle container. The entry needs no fsync,
     /// because a crash of the host also ends the container, and the files of a dead container are never used.
     pub(crate) async fn take_container(&self, claim: &AttemptId, parked: &ParkedContainer) -> io::Result<()> {
         let entry = Entry::TookContainer { claim: claim.clone(), parked: Box::new(parked.clone()) };

@@ -236,7 +236,7 @@ async fn claim<E: Engine>(context: &Context<E>, delivery: &Delivery) -> Claimed 
         // Stop the attempt here, because the shutdown's `stop_all` might have run before the attempt was in the table.
         let _ = context.attempts.stop(attempt.key, StopReason::Shutdown);
     }
-    attempt.lease.send_modify(|lease| lease.request(BootTime::now())); // P18: before `accepted` is sent
+    attempt.lease.send_modify(|lease| lease.request(BootTime::now())); // P18: must precede sending `accepted`
     let accepted = context.reporter.send(Event::Accepted(claim)).await;
     tokio::select! {
         biased;

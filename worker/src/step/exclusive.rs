@@ -48,8 +48,8 @@ pub(super) async fn check_supported<E: Engine>(context: &Context<E>, job: &Job) 
 /// Waits for the coordinator's `go`, its permission to start an exclusive command, and returns the command's lease.
 /// Returns `None` at once if the step is not exclusive.
 ///
-/// A `go` that came in time stays valid as long as heartbeats are answered, like the lease of a running command:
-/// preparing a step may take longer than a lease.
+/// Preparing a step may take longer than one lease period. So a `go` that arrived in time stays valid as long as the
+/// coordinator keeps answering the worker's heartbeats, as the lease of a running command does.
 pub(super) async fn wait_for_go<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<Option<CommandLease>, End> {
     if !task.job.spec.exclusive {
         return Ok(None);
@@ -65,7 +65,7 @@ pub(super) async fn wait_for_go<E: Engine>(context: &Context<E>, task: &mut Task
         }
         let void_at = lease.go_void_at(length);
         if void_at.is_some_and(|void_at| void_at <= BootTime::now()) {
-            task.note("the step was not started: the coordinator's `go` did not come in time").await;
+            task.note("the step was not started: the coordinator's permission to start did not come in time").await;
             return Err(End::infra(InfraStage::Claim, InfraCause::GoVoid));
         }
         let void = async {
@@ -111,7 +111,7 @@ pub(super) async fn extend_lease<E: Engine>(
 /// The outcome of a command that was stopped because its lease was about to expire. Its exit status is ignored, because
 /// the command might have caught TERM and exited normally.
 pub(super) fn out_of_lease() -> Outcome {
-    let reason = "the coordinator did not answer for so long that the step was ended before its worker's lease";
+    let reason = "the coordinator did not answer, so the step was stopped before its worker's lease could expire";
     Outcome::infra(InfraStage::Lease, reason)
 }
 

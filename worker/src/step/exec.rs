@@ -405,7 +405,8 @@ async fn exit_after_stop(
 }
 
 fn exit_of(received: Result<Result<Exit, EngineError>, oneshot::error::RecvError>) -> Result<Exit, EngineError> {
-    let missing = || EngineError::Refused { operation: "wait", status: 0, reason: "no exit code came".to_owned() };
+    let missing =
+        || EngineError::Refused { operation: "wait", status: 0, reason: "no exit code was received".to_owned() };
     received.unwrap_or_else(|_| Err(missing()))
 }
 

@@ -188,7 +188,7 @@ async fn find_layers<E: Engine>(
     })?;
     let present = context.engine.layers_present(layers, &hints, route).await?;
     if present.count < unpushed {
-        return Err(base_missing(format!("{} is another image on this Engine", order.base)));
+        return Err(base_missing(format!("{} refers to a different image on this Engine", order.base)));
     }
     Ok(present)
 }

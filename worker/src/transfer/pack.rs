@@ -45,7 +45,7 @@ pub(super) fn pack(
 ) -> (impl Future<Output = Result<Descriptor, TransferError>> + Send, Upload) {
     let (out, pieces) = mpsc::channel(CHUNKS);
     let next = |mut pieces: mpsc::Receiver<Option<Bytes>>| async move {
-        let piece = pieces.recv().await.ok_or_else(|| io::Error::other("the layer broke off"))?;
+        let piece = pieces.recv().await.ok_or_else(|| io::Error::other("the layer's data ended early"))?;
         Ok(piece.map(|piece| (piece, pieces)))
     };
     let output = Output { out, sha256: Sha256::new(), blake3: blake3::Hasher::new().into(), bytes: 0 };

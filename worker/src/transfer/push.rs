@@ -99,7 +99,7 @@ async fn push_layers<E: Engine>(
             }
         };
         let tar = readers.find_map(|(at, tar)| (at == index).then_some(tar));
-        let tar = tar.ok_or_else(|| TransferError::Damaged(format!("the Engine does not give layer {layer}")))?;
+        let tar = tar.ok_or_else(|| TransferError::Damaged(format!("the Engine did not export layer {layer}")))?;
         let blob = upload(target, tar, layer, scratch, progress).await?;
         shared.remember(layer, &blob).await;
         blobs.push(blob);

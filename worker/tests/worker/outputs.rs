@@ -182,7 +182,7 @@ async fn outputs_that_the_store_refuses_are_never_named() {
     let failed = fleet.run_job(&build(&fleet, "fails", "false")).await;
     assert_eq!(failed.result.outcome, Outcome::Failed { exit: 1 });
     let large = fleet.run_job(&build(&fleet, "large", "true")).await;
-    assert_error(&large, "more than the coordinator takes");
+    assert_error(&large, "exceeds the upload limit of the coordinator");
     assert_eq!([passed, failed, large].map(|finished| finished.result.outputs), [None, None, None]);
     worker.stop().await;
 }

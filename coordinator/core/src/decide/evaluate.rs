@@ -96,9 +96,10 @@ fn evaluation(run: &Run, index: usize) -> Result<Evaluation, Refusal> {
         bytes += inputs[before..].iter().map(input_bytes).sum::<usize>();
         if bytes > room.min(INPUTS_BYTES_MAX) {
             let of = if bytes > INPUTS_BYTES_MAX { "it has" } else { "the steps of its run have" };
-            return Err(
-                format!("{of} too many inputs; let one step collect those of a matrix, and take that one's").into()
-            );
+            return Err(format!(
+                "{of} too many inputs; collect a matrix's outputs in one step, and take inputs from it"
+            )
+            .into());
         }
     }
     room -= bytes;

@@ -166,7 +166,7 @@ impl Core {
                     self.send_go(sender, key, out);
                 }
             }
-            Ownership::Owner(key) => self.send_go(sender, key, out), // P18: a heartbeat may have made it the owner
+            Ownership::Owner(key) => self.send_go(sender, key, out), // P18: a heartbeat can count as the claim
             Ownership::Finished(key) => self.cancel_second_run(sender, key, out),
             Ownership::Stale | Ownership::Unknown => Self::abandon(sender, claim, Fenced::Accepted, out),
         }
@@ -251,7 +251,7 @@ impl Core {
         if let Some(finished) = finished {
             self.end_finished(key, &finished.result, now, out);
         } else if let Some(by) = self.attempt_cancelled_by(key) {
-            // The cancel was sent before, but a restarted worker has forgotten it.
+            // Send the cancellation again, because a worker that has restarted no longer knows about it.
             Self::reply(sender, self.cancel_message(key, by), out);
         } else if record.phase == Phase::Preparing {
             // P18: send the permission to start (`go`), because an exclusive attempt might still be waiting for it.

@@ -46,7 +46,7 @@ impl Core {
         self.note_status(sender.worker, heartbeat, now, out);
 
         // P7: heartbeats can overtake events. Until all events sent before this heartbeat are processed, nothing can be
-        // concluded from an attempt that it adds or omits.
+        // concluded from which attempts the heartbeat lists or omits.
         if heartbeat.last_event <= processed {
             for record in &heartbeat.attempts {
                 self.on_record(sender, record, now, out);
@@ -64,7 +64,7 @@ impl Core {
         let tick = self.fleet.tick;
         let since = *self.fleet.status(sender.worker).behind_since.get_or_insert(tick);
         if since + u64::from(self.config.resend_ticks) <= tick {
-            // The last event before the heartbeat may be lost, and no later event shows the gap (P9).
+            // P9: ask the worker to resend its state. If its last event was lost, no later event reveals the gap.
             self.ask_sync(sender.worker, out);
         }
     }

@@ -138,7 +138,7 @@ impl Core {
         self.place_beside_images(run, index, placed)
     }
 
-    /// Places a step on any worker of the pool, unless an Engine has the step's cached files.
+    /// Places a step that starts from an image. Prefers workers whose Docker Engine has the step's cached snapshot.
     fn place_on_image(&self, run: &Run, index: usize, image: &str) -> Placement {
         let pool = &run.planned(index).spec.pool;
         let base =
@@ -292,7 +292,7 @@ impl Core {
         let engine = run.available_files(parent).map(|files| files.engine.to_string()).unwrap_or_default();
         let reason = match start.and_then(|start| self.fleet.transfers.get(&start.id)?.given_up(self.fleet.tick)) {
             Some(why) => format!("the files of {name} could not be moved to a host of pool {pool}: {why}"),
-            None => format!("no worker of pool {pool} is beside Engine {engine}, which has the files of {name}"),
+            None => format!("no worker of pool {pool} uses Engine {engine}, which has the files of {name}"),
         };
         let transfers = |pool| self.slots.transferring(pool).next().is_some();
         let are_gone = start.is_none_or(|start| self.senders(start).is_empty());

@@ -164,7 +164,7 @@ impl Core {
         let failed = outcome.is_users_failure() || outcome.is_infra();
         let rebuild_of = self.state.step(id, index).rebuild_of;
         self.append_settled(id, index, Entry::Settled { run: id, execution, outcome }, now, out);
-        // P20: the outcome of a rebuild concerns only the steps that wait for its files.
+        // P20: a rebuild (a rerun that restores lost files) affects only the steps that are waiting for those files.
         if rebuild_of.is_none() && !self.state.runs[&id].counts_as_passed(index) {
             self.skip_dependents(id, index, now, out);
             if failed {

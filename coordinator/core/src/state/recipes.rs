@@ -79,7 +79,7 @@ fn inherit(tenant: &str, step: &PlannedStep, parent: Option<&Inherited>, has_chi
 }
 
 fn recipe(tenant: &str, step: &PlannedStep, parent: Option<&RecipeHash>) -> RecipeHash {
-    // A source without a blob makes the step fail before it begins.
+    // Skip sources that were never uploaded. A step with such a source fails before it starts anyway.
     let sources = step.sources.iter().filter_map(|source| Some((source.content_hash()?, source.target.as_str())));
     let recipe = Recipe::new(tenant, step.cache_key.as_deref(), parent, &step.spec, sources);
     recipe.with_files(step.cache.as_ref().and_then(|cache| cache.files_hash.as_ref())).hash()

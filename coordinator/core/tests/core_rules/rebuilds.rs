@@ -208,7 +208,7 @@ fn p20_a_child_whose_pool_can_never_reach_the_files_fails_after_the_fleets_retri
     for _ in 0..3 {
         core.wake();
     }
-    let why = "no worker of pool other is beside Engine e, which has the files of s";
+    let why = "no worker of pool other uses Engine e, which has the files of s";
     let unreachable = Outcome::infra(InfraStage::Prepare, InfraCause::SnapshotLost.with(why));
     assert_eq!(core.outcome(run, "t"), Some(unreachable));
 }

@@ -131,7 +131,7 @@ impl Writer {
         self.save(changes, 1).await
     }
 
-    /// Processes one batch. After an error, nothing of it was saved.
+    /// Processes a batch of inputs and saves the resulting changes. On an error, none of the changes were saved.
     pub(crate) async fn process(&mut self, batch: Vec<Arrival>) -> Result<(), StoreError> {
         let inputs = batch.len();
         let mut changes = Changes::default();

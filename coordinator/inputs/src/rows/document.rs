@@ -90,7 +90,7 @@ fn read_columns(object: &str, writer: &mut Writer<'_>) -> Result<(), RowsError> 
     let mut columns = Vec::new();
     for (name, column) in json_members(object) {
         if !column.starts_with(['{', '[']) {
-            return Err(RowsError::of_file(format!("the column {} is no object or list", listed([&*name]))));
+            return Err(RowsError::of_file(format!("the column {} is not an object or a list", listed([&*name]))));
         }
         if columns.len() == CELLS_MAX {
             return Err(RowsError::of_file(format!("there are more than {CELLS_MAX} columns")));

@@ -103,7 +103,7 @@ fn parsed(bytes: &[u8]) -> Result<RowLine, String> {
     }
     check_row_key(&line.key).map_err(|why| format!("has a key that {why}"))?;
     if !line.row.get().starts_with('{') || line.row.get().len() > WHOLE_ROW_BYTES_MAX {
-        return Err(format!("has a row that is no object of at most {WHOLE_ROW_BYTES_MAX} bytes"));
+        return Err(format!("has a row that is not an object of at most {WHOLE_ROW_BYTES_MAX} bytes"));
     }
     Ok(line)
 }

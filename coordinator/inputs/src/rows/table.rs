@@ -180,7 +180,7 @@ impl<'a> Columns<'a> {
         let mut seen = BTreeSet::new();
         let all = listed(names.iter().copied());
         let reason = if names.iter().any(|name| name.contains('\0')) {
-            "this is no text".to_owned()
+            "this is not a text file".to_owned()
         } else if let Some(twice) = names.iter().find(|name| !name.is_empty() && !seen.insert(**name)) {
             format!("two columns are called {}", listed([*twice]))
         } else if let Some(missing) = wanted.iter().find(|name| !names.contains(name)) {

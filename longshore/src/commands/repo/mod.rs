@@ -139,10 +139,7 @@ async fn run_of(client: &Client, view: &RepositoryView, mut event: Trigger) -> R
         tokio::time::sleep(EVENT_INTERVAL).await;
         looks += 1;
         if looks == QUIET_LOOKS {
-            screen::note(&format!(
-                "longshore: it has not started yet; {} says why, if something holds it up",
-                view.page
-            ));
+            screen::note(&format!("longshore: it has not started yet; {} says why, if it is blocked", view.page));
         }
         event = client.event(view, &event).await?;
     }

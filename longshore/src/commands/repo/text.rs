@@ -30,7 +30,7 @@ pub(super) fn list(all: &[RepositoryView]) -> String {
     let mut table = Table::new(["repository", "tenant", "Git host", "seen by", "state"].map(|it| (it, Align::Left)));
     for RepositoryView { repository, notes, waiting, .. } in all {
         let state = match waiting.len() {
-            _ if notes.iter().any(|note| note.lasts) => "held up".to_owned(),
+            _ if notes.iter().any(|note| note.lasts) => "blocked".to_owned(),
             0 => "ok".to_owned(),
             count => format!("{} to approve", counted(count as u64, "commit")),
         };

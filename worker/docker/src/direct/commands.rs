@@ -66,5 +66,5 @@ impl Commands for Direct {
 }
 
 fn no_lease(operation: &'static str) -> EngineError {
-    errors::refused(operation, 409, "without a supervisor nobody could end the command with its lease".to_owned())
+    errors::refused(operation, 409, "stopping a command when its lease expires needs a supervisor".to_owned())
 }

@@ -97,7 +97,7 @@ impl OutputCopy {
                 return end;
             }
             let Ok(frame) = tokio::time::timeout(REST, self.frames.next()).await else {
-                return OutputEnd::Broken("the Engine did not end the output of an ended command".to_owned());
+                return OutputEnd::Broken("the command exited, but the Engine did not close its output".to_owned());
             };
             match self.take(frame) {
                 None => {
@@ -140,9 +140,9 @@ impl OutputCopy {
             // The stream broke in the middle of a frame. Without a TTY, bollard returns these variants for an
             // incomplete frame.
             Some(Ok(LogOutput::Console { .. } | LogOutput::StdIn { .. })) => {
-                return Some(OutputEnd::Broken("the Engine broke off in the middle of the output".into()));
+                return Some(OutputEnd::Broken("the Engine's output stream ended unexpectedly".into()));
             }
-            Some(Err(error)) => return Some(OutputEnd::Broken(format!("the output broke off: {error}"))),
+            Some(Err(error)) => return Some(OutputEnd::Broken(format!("the output stream was interrupted: {error}"))),
         };
         self.note_read(bytes.len());
         let at_ms = clock::now_ms();

@@ -310,7 +310,7 @@ mod tests {
         assert!(matches!(error, InjectError::Target { .. }) && error.to_string().contains("/up leads"), "{error}");
         // A link replaces a directory only if that is empty.
         let error = names("/", &[("usr", SYMLINK, "elsewhere")]).unwrap_err();
-        assert!(error.to_string().contains("/usr a directory that is not empty"), "{error}");
+        assert!(error.to_string().contains("/usr is a non-empty directory"), "{error}");
     }
 
     #[test]

@@ -170,7 +170,7 @@ async fn wait(api: &Api, container: &ContainerName) -> Result<u8, EngineError> {
         Some(Err(error)) => {
             return Err(errors::gone(api.error("wait", error), container.as_str()));
         }
-        None => return Err(api.lost(format!("the Engine broke off before it said how {container} ended"))),
+        None => return Err(api.lost(format!("the Engine's response ended without the exit status of {container}"))),
     };
     u8::try_from(code).map_err(|_| api.lost(format!("the Engine gave {code} as the exit status of {container}")))
 }
@@ -203,7 +203,7 @@ async fn has_oom_event(api: &Api, id: &str) -> Result<bool, EngineError> {
     let options = EventsOptionsBuilder::new().since("1").filters(&filters).build();
     match tokio::time::timeout(LATE_OOM, api.client().events(Some(options)).next()).await {
         Ok(Some(event)) => event.map(|_| true).map_err(|error| api.error("events", error)),
-        Ok(None) => Err(api.lost("its events ended")),
+        Ok(None) => Err(api.lost("its event stream ended")),
         Err(_) => Ok(false),
     }
 }

@@ -68,7 +68,7 @@ impl Uploads {
     pub(super) fn close(mut self) -> Result<(), EngineError> {
         if let Some(Upload { body, answer }) = self.upload.take() {
             // Abort the upload with an error. If the body simply ended, the Engine would take it for a complete tar.
-            let _ = body.blocking_send(Err(io::Error::other("the tar broke off")));
+            let _ = body.blocking_send(Err(io::Error::other("the tar stream was interrupted")));
             drop(body);
             // The upload is expected to fail, because it was aborted.
             let _ = self.runtime.block_on(answer);
@@ -87,7 +87,7 @@ impl Uploads {
             return Ok(());
         }
         self.end_upload()?;
-        Err(io::Error::new(io::ErrorKind::BrokenPipe, "the Engine takes no more"))
+        Err(io::Error::new(io::ErrorKind::BrokenPipe, "the Engine stopped reading the upload"))
     }
 
     /// Ends the upload, and waits for its answer.

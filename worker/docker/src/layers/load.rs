@@ -57,7 +57,7 @@ pub(crate) async fn load(
         return Err(error);
     }
     if api.inspect_image(draft.name()).await?.is_none() {
-        return Err(errors::refused("load", 500, format!("{} is not here after it", load.snapshot)));
+        return Err(errors::refused("load", 500, format!("{} is missing although it was just loaded", load.snapshot)));
     }
     draft.publish(load.snapshot).await?;
     if let Some(note) = note {
@@ -96,7 +96,7 @@ async fn write_layers(
     }
     let mut index = load.present.count;
     loop {
-        match pieces.recv().await.ok_or_else(|| broken("the layers broke off".to_owned()))? {
+        match pieces.recv().await.ok_or_else(|| broken("the stream of layers ended early".to_owned()))? {
             LayerPiece::Begin(bytes) => {
                 archive.begin(&layer_file(index), bytes).await;
                 index += 1;

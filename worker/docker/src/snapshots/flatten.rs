@@ -226,7 +226,7 @@ fn export(
             Ok(piece) => Ok(piece.map(|piece| (piece, export))),
             Err(error) => {
                 export.broken.lock().get_or_insert(error);
-                Err(io::Error::other("the export broke off"))
+                Err(io::Error::other("the export was interrupted"))
             }
         }
     };

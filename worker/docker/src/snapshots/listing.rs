@@ -97,7 +97,7 @@ fn events(api: &Api) -> Events {
 
 /// The ids of the images that some events are about.
 fn changed(api: &Api, events: Option<Vec<Result<EventMessage, ClientError>>>) -> Result<BTreeSet<String>, EngineError> {
-    let ids = events.ok_or_else(|| api.lost("its events ended"))?.into_iter().filter_map(|event| match event {
+    let ids = events.ok_or_else(|| api.lost("its event stream ended"))?.into_iter().filter_map(|event| match event {
         Ok(event) => event.actor.and_then(|actor| actor.id).map(Ok),
         Err(error) => Some(Err(api.error("events", error))),
     });

@@ -45,7 +45,7 @@ impl Supervisors {
             // Refuse a container whose key file still exists, because its creation was interrupted. The worker deletes
             // that file only after checking that the Engine can see the files that the supervisor writes.
             if begun.files.dir(name).join(KEY_FILE).exists() {
-                return Err(broken(name, "it was not created to the end"));
+                return Err(broken(name, "its creation was interrupted"));
             }
             resources = runtime::inner(resources);
         } else if host.oom_score_adj == Some(OOM_SCORE_OF_STEPS) {

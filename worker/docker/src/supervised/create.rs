@@ -130,7 +130,7 @@ impl Supervisors {
         let pid = state.pid.and_then(|pid| i32::try_from(pid).ok()).filter(|pid| *pid > 0);
         let Some(pid) = pid.filter(|_| state.running == Some(true)) else {
             let code = state.exit_code.unwrap_or_default();
-            return Err(broken(name, &format!("its supervisor ended at once, with {code}")));
+            return Err(broken(name, &format!("its supervisor ended at once, with exit code {code}")));
         };
         let client = Docker::clone(self.api.client());
         let has_runtime = self.runtime().is_some();

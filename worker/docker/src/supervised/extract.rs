@@ -42,7 +42,9 @@ impl Supervisors {
         let workdir = request.workdir.clone().filter(|dir| !dir.is_empty()).or(supervised.image.workdir.clone());
         supervised.link.call(|answer| Request::Extract(Extract { workdir, ..request.clone() }, answer)).await?;
 
-        let lost = |error: io::Error| broken(container.as_str(), &format!("its files broke off: {error}"));
+        let lost = |error: io::Error| {
+            broken(container.as_str(), &format!("the transfer of its files was interrupted: {error}"))
+        };
         let mut door = self.begun()?.door(container.as_str(), supervised.pid, listener);
         let accepted = timeout(CONNECT, door.supervisor()).await;
         let mut stream = accepted.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(lost)?;

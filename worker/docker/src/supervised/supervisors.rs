@@ -160,7 +160,7 @@ impl Supervisors {
         let not_begun = || EngineError::Refused {
             operation: "supervise",
             status: 400,
-            reason: "there is no supervisor here: no worker has begun, or it does without".to_owned(),
+            reason: "there is no supervisor here: the worker has not started, or runs without one".to_owned(),
         };
         self.begun.get().ok_or_else(not_begun)
     }

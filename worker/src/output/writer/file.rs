@@ -69,7 +69,7 @@ impl SpoolFile {
         self.written
     }
 
-    /// How many bytes of frames are pending.
+    /// The size in bytes of the buffered frames that have not been written to the file yet.
     pub(super) fn pending_bytes(&self) -> usize {
         self.frames.len()
     }

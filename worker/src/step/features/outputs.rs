@@ -133,7 +133,7 @@ async fn store_files<E: Engine>(
     problems.push(match in_time(&mut stop, upload(context, task, &archive)).await? {
         Ok(Stored::Whole) => return Ok(Some(OutputFiles { blob: archive.hash(), bytes, files })),
         Ok(Stored::TooLarge) => Problem::Own(format!(
-            "the outputs have {bytes} bytes, more than the coordinator takes in one blob, or a proxy before it"
+            "the outputs have {bytes} bytes, which exceeds the upload limit of the coordinator or its reverse proxy"
         )),
         Err(error) => Problem::infra(error),
     });

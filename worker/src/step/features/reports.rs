@@ -102,7 +102,9 @@ async fn store<E: Engine>(
     let (problems, list) = read.await.map_err(|error| format!("the worker's disk: {error}"))?;
     let named = problems.iter().take(NAMED_MAX);
     notes.extend(named.map(|(file, why)| format!("the test report `{}` is left out: {why}", file.escape_debug())));
-    notes.extend((problems.len() > NAMED_MAX).then(|| format!("so are {} more", problems.len() - NAMED_MAX)));
+    notes.extend(
+        (problems.len() > NAMED_MAX).then(|| format!("{} more test reports are left out", problems.len() - NAMED_MAX)),
+    );
     let Some((lines, counts)) = list else { return Ok(None) };
     Ok(Some(TestReport { blob: summary::put(context, task, lines).await?, counts }))
 }

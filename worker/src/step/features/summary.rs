@@ -68,7 +68,7 @@ pub(super) async fn put<E: Engine>(context: &Context<E>, task: &Task, bytes: Vec
     let upload = timeout(patience, upload.when(|error| matches!(error, RemoteError::Transient { .. })));
     match upload.await.map_err(|_| "the coordinator does not answer".to_owned())? {
         Ok(Stored::Whole) => Ok(blob),
-        Ok(Stored::TooLarge) => Err("the coordinator takes no blob of its size".to_owned()),
+        Ok(Stored::TooLarge) => Err("it exceeds the coordinator's upload limit".to_owned()),
         Err(error) => Err(error.to_string()),
     }
 }

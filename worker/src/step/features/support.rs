@@ -66,7 +66,7 @@ fn names_a_snapshot(tenant: &str, step: &StepSpec, image: Option<&str>) -> Optio
     let pulled = image.filter(|_| step.features.build.is_none());
     let mut names = pulled.into_iter().chain(step.features.other_images().map(String::as_str));
     let name = names.find(|name| tenant != DEFAULT_TENANT && SnapshotId::is_named_by(name))?;
-    Some(format!("{name} is a snapshot, and no image for tenant {tenant}: continue a step's files with `from`"))
+    Some(format!("{name} is a snapshot, which tenant {tenant} may not use as an image: use `from` instead"))
 }
 
 fn needs_default_runtime(step: &StepSpec) -> Option<&'static str> {

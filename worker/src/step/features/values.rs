@@ -80,7 +80,7 @@ fn parse(file: &[u8]) -> Result<BTreeMap<String, String>, String> {
         let value = match (rest.strip_prefix('='), rest.strip_prefix("<<")) {
             (Some(value), _) if !key.is_empty() => value.to_owned(),
             (_, Some(end)) if !key.is_empty() && !end.is_empty() => read_until(&mut lines, end)
-                .ok_or_else(|| format!("the value that begins in line {number} lacks its end mark"))?,
+                .ok_or_else(|| format!("the value that begins in line {number} has no closing delimiter"))?,
             _ => {
                 return Err(format!(
                     "line {number} is neither `key=value` nor `key<<END`; a key has letters, digits, `_` and `-`"
@@ -140,7 +140,7 @@ mod tests {
             (b"=hunter2", "line 1 is neither"),
             (b"a b=hunter2", "line 1 is neither"),
             (b"a<<\nhunter2\n\n", "line 1 is neither"),
-            (b"\na<<hunter2\nhunter2 \n", "begins in line 2 lacks its end mark"),
+            (b"\na<<hunter2\nhunter2 \n", "begins in line 2 has no closing delimiter"),
             (b"a=\xff", "not UTF-8"),
             (b"a=\0", "NUL"),
         ] {

@@ -132,7 +132,9 @@ impl Command {
         }
         let wire::Offsets { stdout, stderr } = exit.offsets;
         let Offsets { stdout: out, stderr: err } = self.seen;
-        Err(MissingOutput(format!("it wrote {stdout} and {stderr} bytes, and {out} and {err} came")))
+        Err(MissingOutput(format!(
+            "it wrote {stdout} bytes of stdout and {stderr} of stderr, but {out} and {err} arrived"
+        )))
     }
 
     pub(super) fn has_ended(&self) -> bool {

@@ -41,7 +41,7 @@ impl Task {
         let (progress, exit) = match state {
             CommandState::Idle | CommandState::CannotStart(_) if clean => return Ok(Adopted::Idle),
             CommandState::Idle | CommandState::CannotStart(_) => {
-                return Err(self.broken("it was not cleaned to the end"));
+                return Err(self.broken("its clean-up did not finish"));
             }
             CommandState::Running(progress) => (progress, None),
             CommandState::Ended(ended) => (ended.progress, Some(ended.exit)),

@@ -345,7 +345,7 @@ impl Task {
             // Engine see different pids for it.
             let own = self.identity.pid;
             let why = format!(
-                "its supervisor is process {pid} to the worker and {own} to the Engine: they number processes apart"
+                "its supervisor is process {pid} to the worker and {own} to the Engine: their PID namespaces differ"
             );
             return Err(self.broken(&why));
         }

@@ -281,7 +281,7 @@ async fn a_link_does_not_replace_the_images_files() {
         };
         let error = bench.engine.inject(&spec.name, None, "/", link("etc")).await.unwrap_err();
         assert_eq!(error.class(), ErrorClass::Request, "{error:?}");
-        assert!(error.to_string().contains("/etc a directory that is not empty"), "{error}");
+        assert!(error.to_string().contains("/etc is a non-empty directory"), "{error}");
         let empty = tar_of(&[("empty/", "")]);
         bench.engine.inject(&spec.name, None, "/", Cursor::new(empty)).await.unwrap();
         bench.engine.inject(&spec.name, None, "/", link("empty")).await.unwrap();

@@ -56,7 +56,8 @@ impl<'a> Layers<'a> {
         let mut changes = BTreeMap::new();
         for (layer, delta) in (1..).zip(&source.deltas) {
             let manifest = Manifest::decode(&read(context, delta.manifest.clone()).await.map_err(unprepared)?);
-            let manifest = manifest.ok_or_else(|| End::error(format!("blob {} is no manifest", delta.manifest.0)))?;
+            let manifest =
+                manifest.ok_or_else(|| End::error(format!("blob {} is not a manifest", delta.manifest.0)))?;
             changes.extend(manifest.0.into_iter().map(|(name, entry)| (name, Change { layer, kind: entry.kind })));
         }
         Ok(Self { source, changes, skips_base: false })

@@ -71,7 +71,7 @@ pub(super) async fn inject_all<E: Engine>(
         let hidden = Box::pin(layers.inject(context, to, if keeps_times { None } else { Some(&keep_new) })).await?;
         let hidden = hidden.map(|name| Path::new(&source.target).join(name));
         notes.extend(
-            hidden.map(|path| format!("{} is left out, with all else that a cache there hides", path.display())),
+            hidden.map(|path| format!("{} is left out, like all files that a cache mount hides", path.display())),
         );
     }
     Ok(notes)
