@@ -120,20 +120,21 @@ class Host:
         script = f'mount --bind {self.boot_id} /proc/sys/kernel/random/boot_id && exec "$@"'
         return ["unshare", "--mount", "sh", "-c", script, "sh"] if self.boot_id.exists() else []
 
-    def on_another_machine(self):
-        """A command for root that executes its arguments with another host name and boot id than the Engine's."""
+    def on_another_machine(self, name):
+        """A command for root that executes its arguments with this host name, another boot id, and no Engine data."""
         boot_id = self.disk.folder / "remote_boot_id"
         boot_id.write_text(f"{uuid.UUID(int=1)}\n")
-        script = f'hostname remote && mount --bind {boot_id} /proc/sys/kernel/random/boot_id && exec "$@" --direct'
+        script = f"hostname {name} && mount -t tmpfs none {self.disk.path}/data"
+        script += f' && mount --bind {boot_id} /proc/sys/kernel/random/boot_id && exec "$@" --direct'
         return ["unshare", "--mount", "--uts", "sh", "-c", script, "sh"]
 
-    def start_worker(self, *flags, prefix=(), engine=None, remote=False):
+    def start_worker(self, *flags, prefix=(), engine=None, remote=False, name="remote"):
         """`prefix` is a command that root runs, and that executes its arguments.
 
-        A `remote` worker has a host name, a boot id and a disk of its own, and survives the Engine's power cuts.
+        A `remote` worker has a host `name`, a boot id and a disk of its own, and survives the Engine's power cuts.
         """
         self.is_remote = remote
-        prefix = [*(self.on_another_machine() if remote else self.in_this_boot()), *prefix]
+        prefix = [*(self.on_another_machine(name) if remote else self.in_this_boot()), *prefix]
         if prefix:
             command = [*AS_ROOT, *map(str, prefix), shutil.copy(BINARY, self.disk.folder)]
             self.user.binary = self.disk.folder / "worker.sh"

@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shutil
 import socket
 import threading
 from contextlib import suppress
@@ -297,9 +298,15 @@ def test_a_local_run_drops_a_cache_that_another_state_directory_was_writing(user
         assert host.docker("volume", "ls", "--quiet", "--filter", "name=longshore-note") == ""
 
 
-def test_a_remote_worker_drops_a_damaged_cache(user):
-    with own_host(user) as host:
-        host.start_worker(remote=True)
+@pytest.mark.parametrize("engine", ["usual", "without a bridge", "with the same host name"])
+def test_a_remote_worker_drops_a_damaged_cache(user, engine, tmp_path):
+    if engine == "without a bridge":
+        dockerd = shutil.which("dockerd") or "/usr/sbin/dockerd"
+        (tmp_path / "dockerd").write_text(f'#!/bin/sh\nexec {dockerd} "$@" --bridge=none\n')
+        (tmp_path / "dockerd").chmod(0o755)
+    with own_host(user, programs=tmp_path) as host:
+        assert ("bridge" in host.docker("network", "ls")) == (engine != "without a bridge")
+        host.start_worker(remote=True, name=socket.gethostname() if engine == "with the same host name" else "remote")
         run = f"if [ $LONGSHORE_ATTEMPT = 1 ]; then {FILL_AND_WAIT}; fi; {IS_FULL_OR_EMPTY}"
         user.ok("submit", user.file(with_cache("busy", run)))
         until("the cache is filled", lambda: host.sizes("filled"))

@@ -50,9 +50,8 @@ impl Api {
     /// Asks the Engine which boot its host is in.
     pub(crate) async fn boot(&self) -> Result<Boot, EngineError> {
         let kernel = self.data_root().await?.map(|_| BOOT_ID.clone());
-        let engine_start = match self.bridge_id().await? {
+        let engine_start = match self.bridge_id().await?.or_else(|| kernel.clone()) {
             Some(id) => id,
-            None if self.is_local() => BOOT_ID.clone(),
             None => self.boots.lock().contact.get_or_insert_with(Uuid::new_v4).to_string(),
         };
         Ok(Boot { kernel, engine_start })

@@ -110,7 +110,9 @@ impl Api {
         let find = || {
             let is_here = self.is_local() && info.name.as_deref() == rustix::system::uname().nodename().to_str().ok();
             let path = info.docker_root_dir.as_ref().filter(|_| is_here)?;
-            Some(DataRoot { path: path.into(), has_layers: !uses_containerd_store(info) })
+            // Host names are not unique. A directory that this user may not search is assumed to exist.
+            let exists = std::fs::exists(path).unwrap_or(true);
+            exists.then(|| DataRoot { path: path.into(), has_layers: !uses_containerd_store(info) })
         };
         self.data_root.get_or_init(find).as_ref()
     }
