@@ -11,6 +11,7 @@ pub mod watch;
 #[cfg(not(feature = "simulated"))]
 pub use tokio::sync::watch;
 
+use std::any::Any;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use tokio::task::JoinHandle;
@@ -116,6 +117,12 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
     if let Some(process) = simulated::current() {
         return process.blocking(work).await;
     }
+    let result = blocking_erased(Box::new(move || Box::new(work()))).await;
+    *result.downcast().expect("INVARIANT: the result is what `work` returned")
+}
+
+/// The non-generic part of [`blocking`]. Without it, Tokio's task code would be compiled again for every caller.
+async fn blocking_erased(work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send>) -> Box<dyn Any + Send> {
     match tokio::task::spawn_blocking(work).await {
         Ok(done) => done,
         Err(error) => match error.try_into_panic() {

@@ -109,10 +109,12 @@ impl Collector {
     }
 
     /// Cleans up now. With `dry_run`, only reports what would be deleted.
-    pub async fn collect(&self, dry_run: bool) -> Result<Garbage, CleanupError> {
-        let garbage = self.find_and_delete(dry_run).await?;
-        self.has_deleted.fetch_or(!dry_run && !garbage.runs.is_empty(), Ordering::Relaxed);
-        Ok(garbage)
+    pub fn collect(&self, dry_run: bool) -> BoxFuture<'_, Result<Garbage, CleanupError>> {
+        Box::pin(async move {
+            let garbage = self.find_and_delete(dry_run).await?;
+            self.has_deleted.fetch_or(!dry_run && !garbage.runs.is_empty(), Ordering::Relaxed);
+            Ok(garbage)
+        })
     }
 
     async fn find_and_delete(&self, dry_run: bool) -> Result<Garbage, CleanupError> {

@@ -6,6 +6,7 @@ mod repeat;
 
 use std::collections::BTreeMap;
 
+use futures_util::future::BoxFuture;
 use longshore_core::view::RunSummary;
 use longshore_documents::accounts::{SubmitKeys, Usage};
 use longshore_documents::repositories::scope::check_unscoped;
@@ -91,7 +92,16 @@ impl Service {
 
     /// Submits a pipeline. Returns whether the run is new, and its summary. If the idempotency key was used before, the
     /// summary describes the run that first used it.
-    pub async fn submit(
+    pub fn submit(
+        &self,
+        ticket: Ticket,
+        pipeline: Pipeline,
+        pipeline_hash: String,
+    ) -> BoxFuture<'_, Result<(bool, RunSummary), ServiceError>> {
+        Box::pin(self.check_and_submit(ticket, pipeline, pipeline_hash))
+    }
+
+    async fn check_and_submit(
         &self,
         ticket: Ticket,
         pipeline: Pipeline,

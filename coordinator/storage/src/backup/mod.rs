@@ -13,6 +13,7 @@ use std::{fmt, fs};
 
 use crate::store::postgres::PostgresStore;
 use crate::store::sqlite::SqliteStore;
+use futures_util::future::BoxFuture;
 use longshore_protocol::process::wall_ms;
 use serde::{Deserialize, Serialize};
 
@@ -92,7 +93,11 @@ struct Dump {
 }
 
 /// Writes a backup to a new or empty directory, or updates the backup that is there. The coordinator may keep running.
-pub async fn backup(from: &Place, to: &Path) -> Result<Copied, BackupError> {
+pub fn backup<'a>(from: &'a Place, to: &'a Path) -> BoxFuture<'a, Result<Copied, BackupError>> {
+    Box::pin(write_backup(from, to))
+}
+
+async fn write_backup(from: &Place, to: &Path) -> Result<Copied, BackupError> {
     let sqlite = from.dir.join(SQLITE_FILE);
     if from.postgres.is_none() && !sqlite.is_file() {
         return Err(refused(

@@ -6,6 +6,7 @@ use std::{fs, io};
 
 use crate::store::postgres::PostgresStore;
 use crate::store::sqlite::SqliteStore;
+use futures_util::future::LocalBoxFuture;
 use longshore_core::view::RunSummary;
 use longshore_protocol::process::wall_ms;
 use serde::Serialize;
@@ -72,7 +73,15 @@ pub struct Credential {
 
 /// Restores a backup. All coordinators must be stopped first. Files are restored first, so an interrupted restore
 /// leaves the database unchanged.
-pub async fn restore(from: &Path, to: &Place, options: RestoreOptions) -> Result<Restored, BackupError> {
+pub fn restore<'a>(
+    from: &'a Path,
+    to: &'a Place,
+    options: RestoreOptions,
+) -> LocalBoxFuture<'a, Result<Restored, BackupError>> {
+    Box::pin(restore_backup(from, to, options))
+}
+
+async fn restore_backup(from: &Path, to: &Place, options: RestoreOptions) -> Result<Restored, BackupError> {
     let no_backup =
         || refused(format!("{} has no complete backup", from.display()), "name the directory of `longshore backup`");
     Manifest::read(from)?.ok_or_else(no_backup)?;

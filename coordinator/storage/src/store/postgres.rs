@@ -9,6 +9,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use sqlx::postgres::{PgConnectOptions, PgPoolOptions};
 use sqlx::{ConnectOptions, Connection as _, Executor, PgConnection, PgPool, Postgres, Row as _};
 
@@ -164,7 +165,7 @@ impl PostgresStore {
 }
 
 /// Connects to the database and returns the server's version, for `longshore doctor`.
-pub async fn probe(address: &PostgresAddress) -> Result<String, StoreError> {
+pub fn probe(address: &PostgresAddress) -> BoxFuture<'_, Result<String, StoreError>> {
     let asking = async {
         check_sessions(address).await?;
         let mut connection = PgConnection::connect_with(&address.0).await?;
@@ -172,7 +173,7 @@ pub async fn probe(address: &PostgresAddress) -> Result<String, StoreError> {
         connection.close().await?;
         Ok(version)
     };
-    tokio::time::timeout(ACQUIRE_MAX, asking).await.unwrap_or(Err(StoreError::Silent(ACQUIRE_MAX)))
+    Box::pin(async { tokio::time::timeout(ACQUIRE_MAX, asking).await.unwrap_or(Err(StoreError::Silent(ACQUIRE_MAX))) })
 }
 
 /// Makes sure that each connection has a session of its own. The store needs that for timeouts (P21), prepared
