@@ -9,7 +9,7 @@ concurrency: {group: "ci-${{ event.name }}-${{ event.ref }}", cancel: true}
 statuses: steps
 # The binary names its commit.
 checkout: {history: true}
-env: {CARGO_INCREMENTAL: "0", CARGO_PROFILE_DEV_DEBUG: "false", MALLOC_CONF: "thp:always,metadata_thp:always"}
+env: {CARGO_INCREMENTAL: "0", CARGO_PROFILE_DEV_DEBUG: "false"}
 defaults:
   sources: [{path: ., target: /src}]
   workdir: /src
@@ -46,7 +46,7 @@ steps:
     # in the volume, since overlay2 does not work on overlay2.
     run: |
       docker create --name suite --privileged --init --volume /src/target --workdir /src \
-        --env CARGO_INCREMENTAL --env CARGO_PROFILE_DEV_DEBUG --env MALLOC_CONF \
+        --env CARGO_INCREMENTAL --env CARGO_PROFILE_DEV_DEBUG \
         --env PYTEST_ADDOPTS=--junitxml=/src/target/pytest.xml rust:1-bookworm make $SUITE
       docker cp . suite:/src
       docker start --attach suite || status=$?
