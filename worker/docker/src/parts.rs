@@ -4,6 +4,8 @@
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
+use tokio::sync::Mutex;
+
 use super::api::{Api, ProxyEnvironment};
 use super::build::Builds;
 use super::containers::Ipv6;
@@ -11,7 +13,6 @@ use super::direct::Direct;
 use super::images::Images;
 use super::layers::{NextLoad, Storage};
 use super::namespaces::Namespaces;
-use super::recovery::RemoteRecovery;
 use super::services::ServiceContainers;
 use super::snapshots::Snapshots;
 use super::supervised::Supervisors;
@@ -34,6 +35,14 @@ pub(super) struct Parts {
     pub(super) identity: OnceLock<String>,
     /// Set when the worker starts, and only if the Engine runs on another machine.
     pub(super) remote_recovery: OnceLock<RemoteRecovery>,
+}
+
+/// The state for recovering an Engine on another machine, which can lose power while the worker keeps running.
+pub(super) struct RemoteRecovery {
+    /// The directory for temporary files.
+    pub(super) scratch: PathBuf,
+    /// Locked during a recovery, so that steps wait for its end.
+    pub(super) running: Mutex<()>,
 }
 
 impl Parts {

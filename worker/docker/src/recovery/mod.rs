@@ -11,7 +11,7 @@ mod containers;
 mod orphans;
 mod transfers;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use futures_util::future::BoxFuture;
 use longshore_engine::EngineError;
@@ -19,15 +19,7 @@ use longshore_protocol::WorkerId;
 use tokio::sync::Mutex;
 
 use crate::notes::Note;
-use crate::parts::Parts;
-
-/// The state for recovering an Engine on another machine, which can lose power while the worker keeps running.
-pub(crate) struct RemoteRecovery {
-    /// The directory for temporary files.
-    scratch: PathBuf,
-    /// Locked during a recovery, so that steps wait for its end.
-    running: Mutex<()>,
-}
+use crate::parts::{Parts, RemoteRecovery};
 
 /// Removes what a power cut has damaged before this worker started.
 pub(crate) async fn at_start(parts: &Parts, scratch: &Path) -> Result<(), EngineError> {
