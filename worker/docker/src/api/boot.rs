@@ -41,6 +41,9 @@ impl Boot {
 /// What a connection remembers about the boots of a remote Engine.
 #[derive(Default)]
 pub(super) struct BootHistory {
+    /// Whether the Engine has a local address, and its data directory exists here. This is also true for a worker in a
+    /// container on the Engine's host, which has its own host name but shares the kernel.
+    pub(super) sees_data_root: bool,
     /// A random id for the time since the Engine was last unreachable.
     contact: Option<Uuid>,
     recovered: Option<Boot>,
@@ -50,8 +53,9 @@ impl Api {
     /// Asks the Engine which boot its host is in.
     pub(crate) async fn boot(&self) -> Result<Boot, EngineError> {
         let kernel = self.data_root().await?.map(|_| BOOT_ID.clone());
-        let engine_start = match self.bridge_id().await?.or_else(|| kernel.clone()) {
+        let engine_start = match self.bridge_id().await? {
             Some(id) => id,
+            None if self.boots.lock().sees_data_root => BOOT_ID.clone(),
             None => self.boots.lock().contact.get_or_insert_with(Uuid::new_v4).to_string(),
         };
         Ok(Boot { kernel, engine_start })

@@ -108,11 +108,14 @@ impl Api {
     /// Caches the result of [`Api::data_root`] from an `info` response, which saves a slow request later.
     pub(crate) fn note_data_root(&self, info: &SystemInfo) -> Option<&DataRoot> {
         let find = || {
-            let is_here = self.is_local() && info.name.as_deref() == rustix::system::uname().nodename().to_str().ok();
-            let path = info.docker_root_dir.as_ref().filter(|_| is_here)?;
-            // Host names are not unique. A directory that this user may not search is assumed to exist.
-            let exists = std::fs::exists(path).unwrap_or(true);
-            exists.then(|| DataRoot { path: path.into(), has_layers: !uses_containerd_store(info) })
+            let path = info.docker_root_dir.as_ref().filter(|_| self.is_local())?;
+            // A directory that this user may not search is assumed to exist.
+            if !std::fs::exists(path).unwrap_or(true) {
+                return None;
+            }
+            self.boots.lock().sees_data_root = true;
+            let is_here = info.name.as_deref() == rustix::system::uname().nodename().to_str().ok();
+            is_here.then(|| DataRoot { path: path.into(), has_layers: !uses_containerd_store(info) })
         };
         self.data_root.get_or_init(find).as_ref()
     }
