@@ -107,7 +107,7 @@ pub(crate) enum Either<S, L> {
     Long(L),
 }
 
-/// The schema of `L`, extended with the types of `S`, because [`shape`](super::shape) does not support `anyOf`.
+/// The schema of `L`, extended with the types of `S`, because [`shape`](crate::file::shape) does not support `anyOf`.
 impl<S: JsonSchema, L: JsonSchema> JsonSchema for Either<S, L> {
     fn schema_name() -> Cow<'static, str> {
         format!("{}Or{}", S::schema_name(), L::schema_name()).into()
