@@ -16,6 +16,14 @@ fn every_promise_holds_under_every_schedule_of_faults() {
     check(FIRST, SCHEDULES);
 }
 
+/// In this schedule, a frozen leader wakes up and is asked for a sandbox that its successor has created.
+#[test]
+fn a_replaced_leader_does_not_report_a_live_sandbox_as_missing() {
+    if let Some(failed) = run_all(40_934, 1).failed.first() {
+        panic!("{}", failed.explain());
+    }
+}
+
 #[test]
 fn a_commit_is_green_only_if_a_fresh_clone_passes() {
     check(FIRST_HISTORY + FIRST, HISTORIES);
