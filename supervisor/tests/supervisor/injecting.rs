@@ -213,7 +213,7 @@ fn a_link_replaces_only_an_empty_directory() {
     assert_eq!(worker.script("mkdir -p /w/empty /w/bin; echo shell >/w/bin/sh"), "");
     inject(&mut worker, "/w", "", &tar_of(&[("empty", SYMLINK, "usr/bin")])).unwrap();
     let failed = inject(&mut worker, "/w", "", &tar_of(&[("bin", SYMLINK, "usr/bin")])).unwrap_err();
-    assert!(failed.fault == Fault::Request && failed.reason.contains("/w/bin a directory"), "{failed:?}");
+    assert!(failed.fault == Fault::Request && failed.reason.contains("/w/bin is a non-empty directory"), "{failed:?}");
     assert_eq!(worker.script("cat /w/bin/sh; readlink /w/empty"), "shell\nusr/bin\n");
 }
 

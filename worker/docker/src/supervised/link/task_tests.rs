@@ -242,7 +242,7 @@ async fn an_exit_does_not_count_without_all_of_the_output() {
     supervisor.write(0, "abc").await;
     supervisor.exit(4).await;
     let (_, status) = read(running).await;
-    assert!(status.unwrap_err().to_string().contains("4 and 0 bytes"));
+    assert!(status.unwrap_err().to_string().contains("4 bytes of stdout and 0 of stderr, but 3 and 0 arrived"));
 }
 
 #[tokio::test]
