@@ -14,7 +14,7 @@ use longshore_driver::feed::Feed;
 use longshore_driver::full_disk::FullDisk;
 use longshore_driver::request::{REQUESTS_MAX, Request};
 use longshore_driver::retention::{Collector, OwnRuns};
-use longshore_driver::{Shared, TermError};
+use longshore_driver::{LeaderLease, Shared, TermError};
 use longshore_http::Router;
 use longshore_http::forwarder::Forwarder;
 use longshore_http::full_disk::guard_full_disk;
@@ -113,6 +113,7 @@ impl Coordinator {
             history,
             secrets,
             feed,
+            leader_lease: LeaderLease::default(),
             core,
             tick,
             lease,
@@ -130,6 +131,7 @@ impl Coordinator {
             feed: Arc::clone(&driver.feed),
             workers: workers_seen,
             leading: leading_seen,
+            leader_lease: driver.leader_lease.clone(),
             broker_connected: Arc::new(move || connection.connected()),
             advertised_url: config.advertise.clone(),
             collector: collector.clone(),

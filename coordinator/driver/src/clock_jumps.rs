@@ -1,5 +1,7 @@
 //! Notices when the host's wall clock is set, by comparing it with the monotonic clock.
 
+use std::time::Duration;
+
 use longshore_core::journal::Millis;
 use longshore_protocol::process::wall_ms;
 use tokio::time::Instant;
@@ -21,9 +23,14 @@ impl ClockReading {
         Self { wall_ms: wall_ms(), monotonic: Instant::now() }
     }
 
+    /// The time since this reading, by the monotonic clock.
+    pub(crate) fn elapsed(self) -> Duration {
+        self.monotonic.elapsed()
+    }
+
     /// How far the wall clock has jumped since this reading, in milliseconds; negative if it was set back.
     pub fn jump_ms(self) -> Option<i64> {
-        let passed = u64::try_from(self.monotonic.elapsed().as_millis()).ok()?;
+        let passed = u64::try_from(self.elapsed().as_millis()).ok()?;
         let jump = wall_ms().cast_signed() - (self.wall_ms + passed).cast_signed();
         (jump.unsigned_abs() >= JUMP_MS_MIN).then_some(jump)
     }

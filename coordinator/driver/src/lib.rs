@@ -21,6 +21,7 @@ pub mod feed;
 pub mod full_disk;
 mod inputs;
 mod job_queues;
+mod leader_lease;
 pub mod leadership;
 mod lease_clock;
 mod log_copies;
@@ -58,6 +59,7 @@ use longshore_storage::store::Store;
 
 pub use self::error::TermError;
 use self::feed::Feed;
+pub use self::leader_lease::LeaderLease;
 pub use self::term::lead;
 
 /// There is only one shard, with one leader.
@@ -83,6 +85,8 @@ pub struct Shared {
     pub secrets: Arc<SecretSource>,
     /// Wakes readers after each transaction.
     pub feed: Arc<Feed>,
+    /// Valid while no other coordinator can have become the leader.
+    pub leader_lease: LeaderLease,
     /// The settings of the pure core.
     pub core: CoreConfig,
     /// How often the lease clock ticks (P8).

@@ -13,14 +13,12 @@ use longshore_protocol::broker::{Broker, Outgoing, PublishError};
 use longshore_protocol::process::watch;
 use longshore_protocol::topology::Topology;
 use longshore_storage::store::batch::{OutboxAbout, OutboxRow};
-use longshore_storage::store::epoch::LAPSE_MS;
 use longshore_storage::store::{Store, StoreError};
 use tokio::sync::mpsc;
-use tokio::time::Instant;
 
-use crate::Shared;
 use crate::inputs::TaskResult;
 use crate::job_queues::broker_queue;
+use crate::{LeaderLease, Shared};
 
 /// How many messages are published before waiting for the broker's confirmations. The batch is large enough to hide the
 /// round trip, and small enough to send again quickly after a lost connection.
@@ -31,9 +29,6 @@ const BACKOFF: Duration = Duration::from_millis(100);
 
 /// The longest delay. It equals the workers' longest delay before they reconnect (P8).
 const BACKOFF_MAX: Duration = Duration::from_secs(3);
-
-/// The time after which leadership expires unless it is renewed, so that another coordinator can take over.
-const LAPSE: Duration = Duration::from_millis(LAPSE_MS);
 
 /// The newest rows of the outbox, which the writer passes to the publisher in memory. Reading them back from the store
 /// would delay the next step's job. The publisher reads the store only if it has missed some rows.
@@ -68,8 +63,8 @@ pub(crate) struct Publisher {
     topology: Topology,
     store: Arc<dyn Store>,
     newest_rows: watch::Receiver<NewestRows>,
-    /// The start time of the last transaction that renewed the epoch. `None` before this leader's first transaction.
-    renewed: watch::Receiver<Option<Instant>>,
+    /// Only the leader may publish (P21).
+    lease: LeaderLease,
     reports: mpsc::Sender<TaskResult>,
     /// The pools' job queues that this publisher has already declared on the broker.
     declared: BTreeSet<JobQueue>,
@@ -87,13 +82,13 @@ impl Publisher {
     pub(crate) fn new(
         shared: &Shared,
         newest_rows: watch::Receiver<NewestRows>,
-        renewed: watch::Receiver<Option<Instant>>,
         reports: mpsc::Sender<TaskResult>,
     ) -> Self {
         let broker = shared.broker.clone();
         let topology = shared.topology.clone();
         let store = shared.store.clone();
-        Self { broker, topology, store, newest_rows, renewed, reports, declared: BTreeSet::new() }
+        let lease = shared.leader_lease.clone();
+        Self { broker, topology, store, newest_rows, lease, reports, declared: BTreeSet::new() }
     }
 
     /// Publishes the outbox's messages to the broker, until this future is dropped or the writer task has stopped.
@@ -134,7 +129,7 @@ impl Publisher {
         };
         let Some(published) = rows.last().map(|row| row.id) else { return Ok(None) };
         self.declare_pools(&rows).await?;
-        self.wait_until_leading().await;
+        self.lease.wait_until_valid().await;
         match self.broker.publish(messages(&rows)).await {
             Ok(()) => self.report(rows.into_iter().map(confirmed).collect()).await,
             Err(PublishError::Returned { .. }) => {
@@ -146,18 +141,6 @@ impl Publisher {
             Err(error) => return Err(error.into()),
         }
         Ok(Some(published))
-    }
-
-    /// Waits until the epoch has been renewed recently, because only the leader is allowed to publish (P21). A frozen
-    /// process can wake up with messages still to send. It learns only from its next transaction that another process
-    /// has become the leader.
-    async fn wait_until_leading(&mut self) {
-        while self.renewed.borrow_and_update().is_none_or(|renewed| renewed.elapsed() >= LAPSE) {
-            if self.renewed.changed().await.is_err() {
-                // Wait forever: this coordinator has stopped leading, and this task is about to be cancelled.
-                std::future::pending::<()>().await;
-            }
-        }
     }
 
     /// Publishes the messages one at a time, to find out which of them the broker returns as unroutable. Publishing a

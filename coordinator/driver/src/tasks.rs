@@ -9,7 +9,6 @@ use longshore_protocol::broker::Consumer;
 use longshore_protocol::process::{Tasks, watch};
 use longshore_storage::store::epoch::RENEW;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::deliveries::{Deliveries, consume};
@@ -27,8 +26,6 @@ pub(crate) struct TaskHandles {
     pub(crate) reports: mpsc::Sender<TaskResult>,
     /// The newest rows of the outbox, for the publisher.
     pub(crate) newest_rows: watch::Sender<NewestRows>,
-    /// Tells the publisher the start time of the last transaction that renewed the epoch (P21).
-    pub(crate) renewed: watch::Sender<Option<Instant>>,
     /// Tells the lease clock the highest tick that has come back through the broker.
     pub(crate) tick_returned: watch::Sender<u64>,
     /// Requests to measure the lengths of job queues (P6).
@@ -48,9 +45,7 @@ pub(crate) struct Started {
 
 /// Starts the tasks of a leader's term. `newest_row` is the last row of the outbox.
 ///
-/// P21: nothing is consumed or published before the term's first transaction has proved that this process leads. The
-/// publisher and the consumers wait for that transaction on separate channels, because a shared channel would wake them
-/// in any order.
+/// P21: nothing is consumed or published before the term's first transaction has proved that this process leads.
 pub(crate) fn start(
     shared: &Shared,
     epoch: Epoch,
@@ -60,7 +55,6 @@ pub(crate) fn start(
 ) -> Started {
     let (reports, reports_received) = mpsc::channel(REPORTS_MAX);
     let (newest_rows, newest_rows_seen) = watch::channel(NewestRows::recovered(newest_row));
-    let (renewed, renewed_seen) = watch::channel(None);
     let (begun, begins) = oneshot::channel();
     let (tick_returned, tick_returned_seen) = watch::channel(0);
     // A capacity of one is enough: queues are measured one round at a time, and the consumers are sent only once.
@@ -72,7 +66,7 @@ pub(crate) fn start(
             stop.run_until_cancelled(task).await;
         });
     };
-    spawn(Box::pin(Publisher::new(shared, newest_rows_seen, renewed_seen, reports.clone()).run()));
+    spawn(Box::pin(Publisher::new(shared, newest_rows_seen, reports.clone()).run()));
     spawn(Box::pin(consume_and_tick(shared.clone(), epoch, begins, connected, tick_returned_seen)));
     let broker = shared.broker.clone();
     let topology = shared.topology.clone();
@@ -89,7 +83,6 @@ pub(crate) fn start(
         stop: stop.clone(),
         reports,
         newest_rows,
-        renewed,
         tick_returned,
         length_requests,
         webhooks,

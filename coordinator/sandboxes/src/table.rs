@@ -131,38 +131,23 @@ impl Table {
 
 impl Sandboxes {
     /// Returns the current term of leadership. If this node is not the leader, waits a few seconds for it to take over.
+    ///
+    /// This also waits for a valid lease, so that a leader which was frozen and replaced does not answer from its
+    /// outdated table (P21).
     pub async fn term(&self) -> Result<Term, SandboxError> {
-        let mut term = self.table.term.subscribe();
-        drop(timeout(LOAD_WAIT, async { drop(term.wait_for(Option::is_some).await) }).await);
-        Ok(self.table.term().ok_or(ServiceError::NotLeading)?)
+        let confirmed = async {
+            let lease = &self.service.live.as_ref()?.leader_lease;
+            let term = self.table.term.subscribe().wait_for(Option::is_some).await.ok()?.clone()?;
+            term.clone().within(lease.wait_until_valid()).await?;
+            Some(term)
+        };
+        Ok(timeout(LOAD_WAIT, confirmed).await.ok().flatten().ok_or(ServiceError::NotLeading)?)
     }
 
     /// Finds a sandbox of any tenant. The sandbox may have ended.
     pub async fn find(&self, id: &str) -> Result<Arc<Sandbox>, SandboxError> {
         self.term().await?;
-        let unknown = || SandboxError::Unknown(id.to_owned());
-        // The id comes from a request, and the store would reject some characters.
-        if !id.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(unknown());
-        }
-        let sandbox = self.table.all.lock().get(id).cloned();
-        self.check_not_stale(id, sandbox.as_deref()).await?;
-        sandbox.ok_or_else(unknown)
-    }
-
-    /// Checks the store before a sandbox is reported as missing, paused or ended. A leader that was frozen does not know
-    /// at once that it was replaced, and its successor may have created, resumed or extended the sandbox (P21). The
-    /// client is then told to retry.
-    async fn check_not_stale(&self, id: &str, known: Option<&Sandbox>) -> Result<(), ServiceError> {
-        let now = wall_ms();
-        let phase = || known.map_or(Phase::Ended, |sandbox| sandbox.record().phase(now));
-        if phase() == Phase::Running || known.is_some_and(Sandbox::has_clock_jumped) {
-            return Ok(());
-        }
-        // While this leader is changing the record, the store is expected to be ahead of the table.
-        let Ok(_turn) = known.map(|sandbox| sandbox.turn.try_lock()).transpose() else { return Ok(()) };
-        let stored = self.service.store.get::<SandboxRecords>(id).await?.map_or(Phase::Ended, |it| it.phase(now));
-        if stored == Phase::Ended || stored == phase() { Ok(()) } else { Err(ServiceError::NotLeading) }
+        self.table.all.lock().get(id).cloned().ok_or_else(|| SandboxError::Unknown(id.to_owned()))
     }
 
     /// Finds a sandbox of `tenant`. Another tenant's sandbox is reported as unknown.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use longshore_core::view::WorkerView;
 use longshore_documents::accounts::{Guesses, TenantLimits, Tokens, Uploads};
 use longshore_documents::secrets::SecretSource;
+use longshore_driver::LeaderLease;
 use longshore_driver::feed::Feed;
 use longshore_driver::request::{Request, ask};
 use longshore_driver::retention::Collector;
@@ -65,6 +66,8 @@ pub struct Live {
     pub workers: watch::Receiver<Vec<WorkerView>>,
     /// Whether this coordinator is the leader.
     pub leading: watch::Receiver<bool>,
+    /// Valid while no other coordinator can have become the leader. After a freeze, `leading` is briefly outdated.
+    pub leader_lease: LeaderLease,
     /// Reports whether the message broker is connected.
     pub broker_connected: Arc<dyn Fn() -> bool + Send + Sync>,
     /// The URL at which other coordinators reach this one. Without it, a standby rejects requests for the leader
@@ -191,6 +194,7 @@ mod tests {
             feed: Arc::default(),
             workers: watch::channel(Vec::new()).1,
             leading: leading_seen,
+            leader_lease: LeaderLease::default(),
             broker_connected: Arc::new(|| true),
             advertised_url: None,
             collector: None,

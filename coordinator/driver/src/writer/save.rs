@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use super::Writer;
 use super::changes::Changes;
+use crate::clock_jumps::ClockReading;
 use crate::inputs::TaskResult;
 use crate::metrics::{attempt_started, attempt_waited, entry_saved};
 
@@ -27,10 +28,10 @@ impl Writer {
         // Delete expired documents only when documents are written, because only then can their table grow.
         changes.batch.expire_documents = (!changes.batch.documents.is_empty()).then_some(self.now);
         changes.batch.outbox_done = std::mem::take(&mut self.confirmed);
-        let begun = Instant::now();
+        let begun = ClockReading::now();
         self.shared.store.save(self.epoch, &changes.batch).await?;
         self.last_save = Instant::now();
-        self.tasks.renewed.send_replace(Some(begun));
+        self.shared.leader_lease.renew(begun);
         metrics::histogram!("longshore_store_commit_seconds").record(begun.elapsed());
         metrics::histogram!("longshore_store_batch_inputs").record(inputs as f64);
         self.share_records(&mut changes).await;

@@ -1,7 +1,8 @@
 //! Runs 300 schedules with every `make test`. `make test-sim` runs a hundred thousand.
 
-use longshore_sim::plan::FIRST_HISTORY;
-use longshore_sim::runner::run_all;
+use longshore_sim::plan::{Act, AgentPlan, FIRST_HISTORY, Fault, Image, Noise, Plan};
+use longshore_sim::runner::{run_all, temp_dir};
+use longshore_sim::schedule;
 
 /// Without optimisation, a schedule takes a tenth of a second.
 const SCHEDULES: u64 = 300;
@@ -16,11 +17,27 @@ fn every_promise_holds_under_every_schedule_of_faults() {
     check(FIRST, SCHEDULES);
 }
 
-/// In this schedule, a frozen leader wakes up and is asked for a sandbox that its successor has created.
+/// The successor of a frozen leader creates a sandbox and is killed, so the client asks the old leader as it wakes up.
+/// The seed decides which coordinator leads first, and whether the request comes before its next transaction.
 #[test]
 fn a_replaced_leader_does_not_report_a_live_sandbox_as_missing() {
-    if let Some(failed) = run_all(40_934, 1).failed.first() {
-        panic!("{}", failed.explain());
+    for seed in 0..20 {
+        let plan = Plan {
+            seed,
+            runs: Vec::new(),
+            agents: vec![AgentPlan { begins_ms: 13_000, acts: vec![Act::Run { lines: 1, ms: 5_000 }], kills: true }],
+            history: Vec::new(),
+            coordinators: 2,
+            workers: vec![2],
+            image: Image::InRegistry,
+            noise: Noise::default(),
+            faults: vec![
+                (2_000, Fault::FreezeCoordinator { which: 1, ms: 16_000 }),
+                (16_000, Fault::KillCoordinator { which: 0, ms: 3_000 }),
+            ],
+        };
+        let violations = schedule::run(&plan, temp_dir().path(), false).violations;
+        assert!(violations.is_empty(), "seed {seed}: {violations:?}");
     }
 }
 
