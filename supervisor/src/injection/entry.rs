@@ -77,7 +77,7 @@ pub fn each_entry(
     if rest.has_ended {
         // Reject a tar that lacks its final blocks of zeros. That is the only way to detect a tar that was truncated
         // between two entries.
-        let cut = io::Error::new(io::ErrorKind::UnexpectedEof, "the tar ends without its end mark");
+        let cut = io::Error::new(io::ErrorKind::UnexpectedEof, "the tar has no end-of-archive marker");
         return Err(InjectError::Input(cut));
     }
     io::copy(&mut rest, &mut io::sink()).map_err(InjectError::Input)?;

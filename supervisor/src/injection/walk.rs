@@ -22,7 +22,7 @@ pub struct Walk {
 #[derive(Debug, thiserror::Error)]
 pub enum WalkError {
     /// A component of the path is not a directory.
-    #[error("{} is no directory", absolute(.0))]
+    #[error("{} is not a directory", absolute(.0))]
     NoDirectory(PathBuf),
     /// This link has more `..` than there are directories above it.
     #[error("the link {} leads out of the image", absolute(.0))]

@@ -30,7 +30,7 @@ impl Overlay {
     /// no privileges.
     pub fn of(pid: i32, upper: Option<&Path>) -> io::Result<Self> {
         let mounts = fs::read_to_string(format!("/proc/{pid}/mountinfo"))?;
-        Self::parse(&mounts, upper).ok_or_else(|| io::Error::other("its root is no plain overlay"))
+        Self::parse(&mounts, upper).ok_or_else(|| io::Error::other("its root is not a plain overlay mount"))
     }
 
     /// Checks that this process finds the overlay's directories.

@@ -154,7 +154,7 @@ impl JournalState {
         let (run, step) = self.of(run, execution)?;
         ensure(!is_of_row(step), "a row is cancelled with its step")?;
         let step = &mut run.steps[step];
-        ensure(step.rebuild_of.is_none(), "a rebuild is no step of the user's")?;
+        ensure(step.rebuild_of.is_none(), "a rebuild is not a step of the pipeline")?;
         ensure(step.stage != Stage::Settled, "the step is settled")?;
         ensure(!step.cancelled, "the user cancelled it before")?;
         step.cancelled = true;

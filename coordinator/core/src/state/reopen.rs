@@ -22,7 +22,7 @@ impl JournalState {
         for execution in steps {
             let index = run.find(execution).ok_or("the run has no such execution")?;
             let step = &run.steps[index];
-            ensure(step.rebuild_of.is_none() && !is_of_row(index), "it is no step of the user's")?;
+            ensure(step.rebuild_of.is_none() && !is_of_row(index), "it is a rebuild or belongs to a row")?;
             let passed = step.has_passed();
             ensure(!passed || run.pipeline.is_extended, "the step passed")?;
             ensure(reopened.insert(index), "the step is named twice")?;

@@ -115,7 +115,7 @@ pub(crate) fn volumes_of(config: Option<&ImageConfig>) -> Vec<String> {
 
 impl Supervisors {
     pub(crate) fn new(api: Api, proxies: Arc<ProxyEnvironment>, ipv6: Arc<Ipv6>) -> Self {
-        let because = "no worker has begun".to_owned();
+        let because = "the worker has not started".to_owned();
         let (way, _) = watch::channel(Some(ExecMode::Direct { because }));
         Self {
             api,
