@@ -270,6 +270,7 @@ impl Coordinator {
     /// coordinator becomes a standby again.
     async fn lead(&mut self, epoch: Epoch, shutdown: &CancellationToken) -> Result<(), CoordinatorError> {
         tracing::info!(%epoch, "leading");
+        self.driver.leader_lease.begin(epoch);
         self.leading.send_replace(true);
         self.disk.set_leader_gauge(true);
         let led = longshore_driver::lead(self.driver.clone(), epoch, &mut self.commands, shutdown).await;

@@ -147,6 +147,7 @@ impl Publisher {
     /// message twice is harmless (P3).
     async fn publish_one_by_one(&self, rows: Vec<OutboxRow>) -> Result<(), OutboxError> {
         for row in rows {
+            self.lease.wait_until_valid().await;
             match self.broker.publish(vec![message(&row)]).await {
                 Ok(()) => self.report(vec![confirmed(row)]).await,
                 Err(PublishError::Returned { address, .. }) => {

@@ -27,10 +27,7 @@ pub async fn lead(
     shutdown: &CancellationToken,
 ) -> Result<(), TermError> {
     let term = Term::new(shutdown.child_token());
-    let lease = shared.leader_lease.clone();
-    let led = term.lasting_for(Box::pin(run_term(shared, epoch, commands, &term.tasks, &term.ended))).await;
-    lease.revoke();
-    led
+    term.lasting_for(Box::pin(run_term(shared, epoch, commands, &term.tasks, &term.ended))).await
 }
 
 async fn run_term(

@@ -213,7 +213,10 @@ impl Sandboxes {
             Phase::Paused if record.on_timeout == OnTimeout::Doze => {
                 wake(Arc::clone(self), Arc::clone(sandbox)).await.map(|_| sandbox.record())
             }
-            Phase::Paused | Phase::Ended => Err(SandboxError::unusable(&record)),
+            Phase::Paused | Phase::Ended => {
+                self.check_not_replaced().await?;
+                Err(SandboxError::unusable(&record))
+            }
         }
     }
 
@@ -226,6 +229,9 @@ impl Sandboxes {
             CallError::Failed(failure) => return SandboxError::Inside(failure),
             CallError::BrokeOff(_) => REPORT_WAIT / 10,
         };
+        if let Err(replaced) = self.check_not_replaced().await {
+            return replaced.into();
+        }
         if record.phase(wall_ms()) != Phase::Ended
             && let Some(place) = record.place()
         {

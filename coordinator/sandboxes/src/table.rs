@@ -131,23 +131,36 @@ impl Table {
 
 impl Sandboxes {
     /// Returns the current term of leadership. If this node is not the leader, waits a few seconds for it to take over.
-    ///
-    /// This also waits for a valid lease, so that a leader which was frozen and replaced does not answer from its
-    /// outdated table (P21).
     pub async fn term(&self) -> Result<Term, SandboxError> {
-        let confirmed = async {
-            let lease = &self.service.live.as_ref()?.leader_lease;
-            let term = self.table.term.subscribe().wait_for(Option::is_some).await.ok()?.clone()?;
-            term.clone().within(lease.wait_until_valid()).await?;
-            Some(term)
-        };
-        Ok(timeout(LOAD_WAIT, confirmed).await.ok().flatten().ok_or(ServiceError::NotLeading)?)
+        let mut term = self.table.term.subscribe();
+        drop(timeout(LOAD_WAIT, async { drop(term.wait_for(Option::is_some).await) }).await);
+        self.check_not_replaced().await?;
+        Ok(self.table.term().ok_or(ServiceError::NotLeading)?)
+    }
+
+    /// Fails if another coordinator has taken over. A leader that was frozen must not answer from its table, because
+    /// its successor may have created, resumed or extended sandboxes (P21).
+    pub(crate) async fn check_not_replaced(&self) -> Result<(), ServiceError> {
+        match &self.service.live {
+            Some(live) if !live.leader_lease.has_successor(&*self.service.store).await? => Ok(()),
+            _ => Err(ServiceError::NotLeading),
+        }
+    }
+
+    /// Reads the table as the leader.
+    async fn read_table<T>(&self, read: impl FnOnce(&Table) -> T + Send) -> Result<T, SandboxError> {
+        self.term().await?;
+        let value = read(&self.table);
+        // Another thread may have emptied the table in the meantime.
+        self.table.term().ok_or(ServiceError::NotLeading)?;
+        Ok(value)
     }
 
     /// Finds a sandbox of any tenant. The sandbox may have ended.
     pub async fn find(&self, id: &str) -> Result<Arc<Sandbox>, SandboxError> {
-        self.term().await?;
-        self.table.all.lock().get(id).cloned().ok_or_else(|| SandboxError::Unknown(id.to_owned()))
+        self.read_table(|table| table.all.lock().get(id).cloned())
+            .await?
+            .ok_or_else(|| SandboxError::Unknown(id.to_owned()))
     }
 
     /// Finds a sandbox of `tenant`. Another tenant's sandbox is reported as unknown.
@@ -159,8 +172,7 @@ impl Sandboxes {
 
     /// The sandboxes of all tenants, oldest first.
     pub async fn all(&self) -> Result<Vec<Arc<Sandbox>>, SandboxError> {
-        self.term().await?;
-        Ok(self.table.all())
+        self.read_table(Table::all).await
     }
 
     pub(crate) async fn insert(&self, record: Record) -> Result<Arc<Sandbox>, SandboxError> {

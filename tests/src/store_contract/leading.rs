@@ -76,6 +76,7 @@ pub async fn p21_a_stale_leader_writes_nothing(database: &impl TestDatabase) {
     stale.save(old, &entries(vec![heard(1, 1)])).await.unwrap();
     stale.release_epoch(old).await.unwrap();
     let new = active.take_epoch("active").await.unwrap().unwrap();
+    assert_eq!(stale.epoch().await.unwrap(), new);
     let batch =
         Batch { entries: vec![heard(2, 2)], outbox: vec![message(1)], outbox_done: vec![1], ..Batch::default() };
     let refused = stale.save(old, &batch).await.unwrap_err();

@@ -221,6 +221,9 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// epoch was released or has expired. This call also serves as a cheap health check of the store.
     fn leader(&self) -> Answer<'_, Option<String>>;
 
+    /// Returns the last epoch that was taken, even if it has expired. Does not wait for a running transaction.
+    fn epoch(&self) -> Answer<'_, Epoch>;
+
     /// Closes the store. Its methods fail afterwards.
     fn close(&self) -> BoxFuture<'_, ()>;
 }

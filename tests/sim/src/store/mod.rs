@@ -376,6 +376,10 @@ impl Store for SimStore {
         self.read(|tables| Ok(tables.holder(LAPSE_MS)))
     }
 
+    fn epoch(&self) -> Answer<'_, Epoch> {
+        self.read(|tables| Ok(Epoch(tables.epoch)))
+    }
+
     fn close(&self) -> BoxFuture<'_, ()> {
         *lock(&self.closed) = true;
         std::future::ready(()).boxed()

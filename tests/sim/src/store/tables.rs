@@ -63,7 +63,7 @@ type LogKey = (ExecutionId, Attempt);
 /// The saved tables.
 #[derive(Debug, Default)]
 pub struct Tables {
-    epoch: u64,
+    pub epoch: u64,
     /// When the epoch was last renewed, by the database's clock. `None` if it was released.
     renewed: Option<Instant>,
     holder: String,

@@ -16,6 +16,7 @@ const TAKE: &str = concat!(
     now_ms!(),
     " - renewed_at_ms) >= $3"
 );
+const CURRENT: &str = "SELECT epoch FROM epoch WHERE id = 1";
 const HOLDER: &str =
     concat!("SELECT holder FROM epoch WHERE id = 1 AND ABS(", now_ms!(), " - renewed_at_ms) < $1 AND epoch > 0");
 const RENEW: &str = concat!("UPDATE epoch SET renewed_at_ms = ", now_ms!(), " WHERE epoch = $1");
@@ -23,7 +24,7 @@ const RENEW: &str = concat!("UPDATE epoch SET renewed_at_ms = ", now_ms!(), " WH
 impl SqlStore {
     pub(super) async fn take_epoch(&self, holder: &str) -> Result<Option<Epoch>, StoreError> {
         // Uses the writer's connections: a standby must not wait for readers.
-        let (seen,): (i64,) = sqlx::query_as("SELECT epoch FROM epoch WHERE id = 1").fetch_one(&self.writer).await?;
+        let (seen,): (i64,) = sqlx::query_as(CURRENT).fetch_one(&self.writer).await?;
         let taken = sqlx::query(TAKE).bind(seen).bind(holder).bind(sql(LAPSE_MS)).execute(&self.writer).await;
         match taken {
             Ok(taken) => Ok((taken.rows_affected() == 1).then(|| Epoch(count(seen) + 1))),
@@ -37,6 +38,11 @@ impl SqlStore {
         let holder: Option<(String,)> =
             sqlx::query_as(HOLDER).bind(sql(LAPSE_MS)).fetch_optional(&self.readers).await?;
         Ok(holder.map(|(holder,)| holder))
+    }
+
+    pub(super) async fn epoch(&self) -> Result<Epoch, StoreError> {
+        let (epoch,): (i64,) = sqlx::query_as(CURRENT).fetch_one(&self.readers).await?;
+        Ok(Epoch(count(epoch)))
     }
 
     pub(super) async fn renew_epoch(&self, epoch: Epoch) -> Result<(), StoreError> {

@@ -248,6 +248,10 @@ impl Store for SqlStore {
         within(WRITE_MAX, self.leader())
     }
 
+    fn epoch(&self) -> Answer<'_, Epoch> {
+        within(WRITE_MAX, self.epoch())
+    }
+
     fn close(&self) -> futures_util::future::BoxFuture<'_, ()> {
         Box::pin(async {
             self.readers.close().await;
