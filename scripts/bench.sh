@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Compares Longshore with other tools on this machine. Starts its own RabbitMQ, two Docker Engines, Celery and other
+# Compares Longshore with other tools on this machine. Starts its own RabbitMQ, four Docker Engines, Celery and other
 # clients. Prints a table, and writes target/bench/report.json, docs/reference/benchmarks.md and
 # docs/internals/benchmarks.md. A full run takes hours, mostly for the rows `core`, `scale` and `million`. Other work on
 # the machine changes the results.
@@ -22,13 +22,15 @@ packages='celery==5.7.0 docker==7.2.0 sqlalchemy==2.1.9 e2b==2.68.0 swe-rex==1.4
 
 bench=$target/bench
 services=$bench/services
+containerd_services=$bench/containerd
 venv=$bench/venv
 
 # All processes that this script started are marked, so `down` ends them too.
 stop() {
+    "$root/scripts/services.sh" down "$containerd_services"
     "$root/scripts/services.sh" down "$services"
     rm -rf "$bench/work" "$bench/tmp"
-    if [ "$1" != 0 ]; then say "ended with $1; the services' logs are in $services/log"; fi
+    if [ "$1" != 0 ]; then say "ended with $1; the services' logs are in $services/log and $containerd_services/log"; fi
 }
 
 make_venv() {
@@ -47,12 +49,20 @@ build() {
     [[ " $* " == *' --rows '* && ! "$*" =~ scale|rest ]] || in_group cargo build --profile dist --locked -p longshore-sim
 }
 
+# Starts two Engines with the containerd image store, and exports their addresses as LONGSHORE_BENCH_CONTAINERD_*.
+start_containerd_engines() {
+    PATH=$("$root/scripts/newer-dockerd.sh"):$PATH DOCKER_STORE=containerd \
+        "$root/scripts/services.sh" up "$containerd_services" --only docker-1,docker-2 --while "$LONGSHORE_BENCH_CALLER" 8>&-
+    load_env <(sed -n 's/^LONGSHORE_TEST_DOCKER_/LONGSHORE_BENCH_CONTAINERD_/p' "$containerd_services/env")
+}
+
 # inside ARGUMENTS...: the part of this script that runs inside the network namespace.
 inside() {
     at_exit stop
     ip link set lo up
-    say "starting RabbitMQ and two Docker Engines in $services"
+    say "starting RabbitMQ and four Docker Engines in $bench"
     export GOGC=100 # Go's default, so that Docker performs as it does for users
+    start_containerd_engines
     "$root/scripts/services.sh" up "$services" --only rabbitmq,docker-1,docker-2 --while "$LONGSHORE_BENCH_CALLER" 8>&-
     load_env "$services/env"
     DOCKER_HOST=$LONGSHORE_TEST_DOCKER_1 "$root/scripts/base-image.sh" test
@@ -63,6 +73,7 @@ inside() {
     unset {http,https,all}_proxy {HTTP,HTTPS,ALL}_PROXY
     LONGSHORE_BENCH_DOCKER=$(docker_path)
     export LONGSHORE_BENCH_DOCKER LONGSHORE_BENCH_VENV=$venv LONGSHORE_BENCH_WEB_VENV=$cache/web
+    export LONGSHORE_BENCH_PACKAGES=$cache/bench-packages
     ulimit -Sn "$(ulimit -Hn)" # the row `submits` has a thousand connections
     in_group "$target/dist/longshore-bench" "$@"
 }

@@ -8,7 +8,7 @@
 #                    postgres, crane and some Python packages
 #   setup.sh human-eval
 #                    the PyPI package of that name and pandas, for the fleet's rows that run examples/batch
-#   setup.sh bench   what web needs, an image registry, Gitea, and perf
+#   setup.sh bench   what web needs, an image registry, Gitea, perf, a newer Docker Engine, and Python wheels and Django
 #   setup.sh web     what demo needs, Chromium, nginx, cargo-nextest, Maven with Surefire, and the Python packages of
 #                    tests/web
 #   setup.sh security
@@ -348,6 +348,21 @@ download_ci_packages() {
     mv "$dir.new" "$dir"
 }
 
+# Downloads what the benchmark's steps unpack and test (tests/bench/packages.rs). Django needs the last two wheels. The
+# others are never imported, so every machine takes them for the same version of Python.
+download_bench_packages() {
+    local dir=$cache/bench-packages django=django==5.2.7
+    local -a wheels=(numpy==2.2.6 scipy==1.15.3 pandas==2.2.3 sympy==1.14.0 asgiref==3.9.1 sqlparse==0.5.3)
+    local -a pip=("$cache/web/bin/pip" download --quiet --disable-pip-version-check --no-deps)
+    if [ "$(cat "$dir/wanted" 2>/dev/null)" = "$django ${wheels[*]}" ]; then return; fi
+    say "downloading $django ${wheels[*]} from PyPI into $dir"
+    rm -rf "$dir"
+    "${pip[@]}" --dest "$dir/wheels" --only-binary :all: --python-version 3.11 "${wheels[@]}"
+    "${pip[@]}" --dest "$dir" --no-binary django "$django"
+    mv "$dir"/django-*.tar.gz "$dir/django.tar.gz"
+    echo "$django ${wheels[*]}" >"$dir/wanted"
+}
+
 # install_human_eval [all]: tests read the tasks from the wheel. With `all`, the package and pandas are installed too:
 # the fleet tests compare their results with the package's estimate of pass@k.
 install_human_eval() (
@@ -427,6 +442,7 @@ case ${1:-} in
         if [ "$1" = charts ]; then install_helm; install_moto; fi
         if [ "$1" = fleet ]; then install_moto; install_crane; download_ci_packages; fi
         if [[ $1 =~ ^(bench|web)$ ]]; then install_python_packages web; fi
+        if [ "$1" = bench ]; then download_bench_packages; "$root/scripts/newer-dockerd.sh" >/dev/null; fi
         if [ "$1" = web ]; then install_nextest; download_surefire; fi
         if [[ $1 =~ ^(security|forge|scores|hosts|charts|dashboards)$ ]]; then install_python_packages "$1"; fi
         if [[ $1 =~ ^(bench|forge)$ ]]; then install_gitea; fi

@@ -11,8 +11,8 @@ use reqwest::Client;
 
 use crate::failure::{Failure, Result};
 
-/// A run that takes longer is stuck. The longest one takes half a minute.
-const PATIENCE: Duration = Duration::from_mins(3);
+/// A run that takes longer is stuck. The longest one commits 100,000 files, which can take minutes.
+const PATIENCE: Duration = Duration::from_mins(10);
 
 /// A client that ignores proxies in the environment.
 pub(crate) fn http() -> Result<Client> {

@@ -19,6 +19,19 @@ pub(crate) struct Figure {
     pub(crate) limit: Option<&'static str>,
 }
 
+/// A figure that is measured on both image stores. Adds the store to the name and the title, and takes the other fields
+/// from `$rest`.
+macro_rules! on_store {
+    ($is_containerd:expr, $name:literal, $title:literal, $rest:expr) => {
+        if $is_containerd {
+            Figure { name: concat!($name, "-containerd"), title: concat!($title, ", containerd store"), ..$rest }
+        } else {
+            Figure { name: $name, title: concat!($title, ", overlay2"), ..$rest }
+        }
+    };
+}
+pub(crate) use on_store;
+
 /// The goal of a figure.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Goal {

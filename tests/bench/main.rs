@@ -4,6 +4,7 @@
 //!   [`kept`] has the finished ones, so that a run of hours can be continued.
 //! * [`figure`] has each result and its goal. [`report`] writes `target/bench/report.json`, a table and
 //!   the two `benchmarks.md` pages. [`profile`] shows where the time went if a goal was missed.
+//! * [`packages`] has the real packages and sources that several benchmarks use.
 //! * Baselines are [`naive`] (a loop over the Engine's API), [`celery`], and the `docker` program.
 //! * [`testbed`] has the services and the image of the steps ([`proc`] their memory). [`client`] submits runs and waits
 //!   for them, [`follow`] notes when their results and lines arrive, [`probe`] how soon a heartbeat is answered.
@@ -17,6 +18,7 @@ mod kept;
 mod measure;
 mod naive;
 mod options;
+mod packages;
 mod probe;
 mod proc;
 mod profile;

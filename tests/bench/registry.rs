@@ -10,7 +10,7 @@ use tokio::process::{Child, Command};
 
 use crate::client;
 use crate::failure::Result;
-use crate::testbed::{IMAGE, Testbed};
+use crate::testbed::Testbed;
 
 /// Nothing else listens in the Engines' namespaces.
 const ADDRESS: &str = "127.0.0.1:5000";
@@ -35,7 +35,7 @@ impl Registry {
             command.args(["--net", "--target", &pid, "docker-registry", "serve"]).arg(&config);
             let log = std::fs::File::create(dir.join(format!("{pid}.log")))?;
             servers.push(command.stdout(Stdio::null()).stderr(log).kill_on_drop(true).spawn()?);
-            engine.docker_output(&["tag", IMAGE, &base]).await?;
+            engine.docker_output(&["tag", engine.image, &base]).await?;
             let pushed = async || Ok(engine.docker_output(&["push", &base]).await.ok());
             client::until(
                 "the registry takes the base image",

@@ -8,11 +8,18 @@ use tokio::process::Command;
 
 use crate::failure::{Failure, Result};
 
-/// The image of every step: busybox and [`WORKLOAD`].
+/// The image of most steps: busybox and [`WORKLOAD`].
 pub(crate) const IMAGE: &str = "longshore-bench/base:latest";
+
+/// An image with busybox and this machine's Python.
+pub(crate) const PYTHON: &str = "longshore-bench/python:latest";
 
 /// The program that the steps run (`workload.rs`).
 pub(crate) const WORKLOAD: &str = "/usr/bin/workload";
+
+/// The prefixes of the environment variables that name the two Engines of each image store.
+const OVERLAY2: &str = "LONGSHORE_TEST_DOCKER";
+const CONTAINERD: &str = "LONGSHORE_BENCH_CONTAINERD";
 
 /// The lease in production. Heartbeats come every five seconds.
 const LEASE_SECS: u32 = 30;
@@ -25,6 +32,10 @@ pub(crate) struct Testbed {
     pub(crate) engine: String,
     /// The process id of the Docker daemon.
     pub(crate) engine_pid: u32,
+    /// The Engine's image store: [`OVERLAY2`] or [`CONTAINERD`].
+    pub(crate) store: &'static str,
+    /// The image of the steps.
+    pub(crate) image: &'static str,
     pub(crate) amqp: String,
     /// The `docker` program that came with the Engine.
     pub(crate) docker: String,
@@ -38,10 +49,12 @@ impl Testbed {
     pub(crate) async fn find() -> Result<Self> {
         let dir = services::target_dir().join("bench");
         std::fs::create_dir_all(dir.join("work"))?;
-        let (engine, engine_pid) = find_engine(1)?;
+        let (engine, engine_pid) = find_engine(OVERLAY2, 1)?;
         let testbed = Self {
             engine,
             engine_pid,
+            store: OVERLAY2,
+            image: IMAGE,
             amqp: env("LONGSHORE_TEST_AMQP")?,
             docker: env("LONGSHORE_BENCH_DOCKER")?,
             venv: PathBuf::from(env("LONGSHORE_BENCH_VENV")?),
@@ -54,12 +67,25 @@ impl Testbed {
 
     /// A testbed that uses the second Docker Engine, which gets the same image.
     pub(crate) async fn second(&self) -> Result<Self> {
-        let (engine, engine_pid) = find_engine(2)?;
-        let second = Self { engine, engine_pid, ..self.clone() };
-        let archive = self.work_dir("second")?.join("image.tar");
-        self.docker_output(&["save", "--output", path_str(&archive)?, IMAGE]).await?;
-        second.docker_output(&["load", "--input", path_str(&archive)?]).await?;
-        Ok(second)
+        self.on_engine(self.store, 2).await
+    }
+
+    /// A testbed that uses a Docker Engine with the containerd image store, which gets the same image.
+    pub(crate) async fn on_containerd(&self) -> Result<Self> {
+        let other = self.on_engine(CONTAINERD, 1).await?;
+        if !other.docker_output(&["info", "--format", "{{.DriverStatus}}"]).await?.contains("containerd") {
+            return Err(Failure::new(format!("{} lacks the containerd store, which needs Docker 24", other.engine)));
+        }
+        Ok(other)
+    }
+
+    async fn on_engine(&self, store: &'static str, number: u8) -> Result<Self> {
+        let (engine, engine_pid) = find_engine(store, number)?;
+        let other = Self { engine, engine_pid, store, ..self.clone() };
+        let archive = self.work_dir("saved")?.join("image.tar");
+        self.docker_output(&["save", "--output", path_str(&archive)?, self.image]).await?;
+        other.docker_output(&["load", "--input", path_str(&archive)?]).await?;
+        Ok(other)
     }
 
     /// An empty directory for a benchmark.
@@ -109,6 +135,26 @@ impl Testbed {
     /// Runs `docker ARGS` and returns its output.
     pub(crate) async fn docker_output(&self, args: &[&str]) -> Result<String> {
         output_of(&mut self.docker(args)).await
+    }
+
+    /// `longshore ARGS` on the Engine, without a fleet. The command runs in `dir` and keeps its state there.
+    pub(crate) fn longshore(&self, dir: &Path, args: &[&str]) -> Command {
+        let mut command = Command::new(binary::longshore());
+        command.args(args).args(["--docker", &self.engine]).current_dir(dir).env("LONGSHORE_STATE", dir.join("state"));
+        command.stdin(Stdio::null());
+        command
+    }
+
+    /// A sentence with the Engine's version and storage driver.
+    pub(crate) async fn describe_engine(&self) -> Result<String> {
+        let format = "The Docker Engine is version {{.ServerVersion}}, with the storage driver `{{.Driver}}`.";
+        Ok(self.docker_output(&["info", "--format", format]).await?.trim().to_owned())
+    }
+
+    /// Makes the image [`PYTHON`].
+    pub(crate) async fn make_python_image(&self) -> Result<()> {
+        let mut script = Command::new(services::root().join("scripts/base-image.sh"));
+        output_of(script.args(["python", PYTHON]).env("DOCKER_HOST", &self.engine)).await.map(drop)
     }
 
     /// Hardware and versions, as a list.
@@ -167,15 +213,16 @@ impl Testbed {
     }
 }
 
-fn env(name: &str) -> Result<String> {
+/// The value of a variable that `scripts/bench.sh` sets.
+pub(crate) fn env(name: &str) -> Result<String> {
     std::env::var(name).map_err(|_| Failure::new(format!("{name} is not set: use `make bench`")))
 }
 
 /// The address of Engine 1 or 2, and the process id of its daemon.
-fn find_engine(number: u8) -> Result<(String, u32)> {
-    let pid = env(&format!("LONGSHORE_TEST_DOCKER_{number}_PID"))?;
+fn find_engine(store: &str, number: u8) -> Result<(String, u32)> {
+    let pid = env(&format!("{store}_{number}_PID"))?;
     let pid = pid.parse().map_err(|_| Failure::new(format!("{pid} is not a process id")))?;
-    Ok((env(&format!("LONGSHORE_TEST_DOCKER_{number}"))?, pid))
+    Ok((env(&format!("{store}_{number}"))?, pid))
 }
 
 /// Stops a fleet. The worker goes first and removes its containers.
@@ -193,6 +240,11 @@ pub(crate) async fn output_of(command: &mut Command) -> Result<String> {
     }
     let errors = String::from_utf8_lossy(&output.stderr).trim().to_owned();
     Err(Failure::new(format!("{what}: {}: {errors}", output.status)))
+}
+
+/// Writes all pending data to disk, so that a measurement does not pay for the writes of the one before it.
+pub(crate) async fn flush_disk() -> Result<()> {
+    output_of(&mut Command::new("sync")).await.map(drop)
 }
 
 /// A path as an argument.

@@ -10,7 +10,7 @@ use tokio::process::Command;
 use crate::failure::Result;
 use crate::figure::{Figure, Goal};
 use crate::measure::Row;
-use crate::testbed::{self, Testbed, path_str};
+use crate::testbed::{self, PYTHON, Testbed, path_str};
 use crate::xargs::Xargs;
 
 const ROWS: usize = 1_000;
@@ -19,9 +19,7 @@ const ROWS: usize = 1_000;
 /// per run.
 const CONTAINERS: usize = 100;
 
-/// Two images. The first has busybox and this machine's Python. The second, for the baseline, adds the parent step's
-/// files.
-const PYTHON: &str = "longshore-bench/python:latest";
+/// The baseline's image: [`PYTHON`] with the parent step's files.
 const PREPARED: &str = "longshore-bench/prepared:latest";
 
 /// A script that creates a small project. Each data row must find the project unchanged.
@@ -90,8 +88,7 @@ impl Row for Batch {
     ];
 
     async fn set_up(testbed: &Testbed) -> Result<Self> {
-        let mut image = Command::new(longshore_tests::services::root().join("scripts/base-image.sh"));
-        testbed::output_of(image.args(["python", PYTHON]).env("DOCKER_HOST", &testbed.engine)).await?;
+        testbed.make_python_image().await?;
         let context = testbed.work_dir("batch")?;
         std::fs::write(context.join("Dockerfile"), format!("FROM {PYTHON}\nRUN {PREPARE}\n"))?;
         testbed

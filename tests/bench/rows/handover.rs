@@ -93,7 +93,8 @@ pub(crate) fn stamp(text: &str) -> Result<(u64, u64)> {
     }
 }
 
-fn gaps_ms(stamps: &[String]) -> Result<Vec<f64>> {
+/// The times from the end of each step to the start of the next.
+pub(super) fn gaps_ms(stamps: &[String]) -> Result<Vec<f64>> {
     let stamps: Vec<(u64, u64)> = stamps.iter().map(|text| stamp(text)).collect::<Result<_>>()?;
     Ok(stamps.windows(2).map(|pair| pair[1].0.saturating_sub(pair[0].1) as f64 / 1e6).collect())
 }

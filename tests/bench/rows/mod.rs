@@ -20,12 +20,14 @@ pub(crate) mod noop;
 mod output;
 mod outputs;
 mod page;
+mod project;
 mod push;
 mod reports;
 mod rerun;
 mod run;
 mod sandboxes;
 mod scale;
+mod snapshot;
 mod start;
 mod submits;
 
@@ -71,6 +73,12 @@ pub(crate) enum Name {
     Push,
     Reports,
     DataFiles,
+    Project,
+    ProjectContainerd,
+    Snapshot,
+    SnapshotContainerd,
+    MovePackages,
+    MovePackagesContainerd,
 }
 
 impl Name {
@@ -94,8 +102,8 @@ impl Name {
             Self::Handover => handover::Handover::FIGURES,
             Self::Start => start::Start::FIGURES,
             Self::Fan64 => fan::Fan::FIGURES,
-            Self::Move300 => moves::Move::<300>::FIGURES,
-            Self::Move1 => moves::Move::<1>::FIGURES,
+            Self::Move300 => moves::Move::<moves::Random<300>>::FIGURES,
+            Self::Move1 => moves::Move::<moves::Random<1>>::FIGURES,
             Self::Outputs => outputs::Outputs::FIGURES,
             Self::Rerun => rerun::Rerun::FIGURES,
             Self::Commits => commits::Commits::FIGURES,
@@ -121,6 +129,12 @@ impl Name {
             Self::Push => push::Push::FIGURES,
             Self::Reports => reports::Reports::FIGURES,
             Self::DataFiles => data_files::DataFiles::FIGURES,
+            Self::Project => project::Project::<false>::FIGURES,
+            Self::ProjectContainerd => project::Project::<true>::FIGURES,
+            Self::Snapshot => snapshot::Snapshot::<false>::FIGURES,
+            Self::SnapshotContainerd => snapshot::Snapshot::<true>::FIGURES,
+            Self::MovePackages => moves::Move::<moves::Packages<false>>::FIGURES,
+            Self::MovePackagesContainerd => moves::Move::<moves::Packages<true>>::FIGURES,
         }
     }
 
@@ -132,8 +146,8 @@ impl Name {
             Self::Handover => measure::<handover::Handover>(testbed, runs).await,
             Self::Start => measure::<start::Start>(testbed, runs).await,
             Self::Fan64 => measure::<fan::Fan>(testbed, runs).await,
-            Self::Move300 => measure::<moves::Move<300>>(testbed, runs).await,
-            Self::Move1 => measure::<moves::Move<1>>(testbed, runs).await,
+            Self::Move300 => measure::<moves::Move<moves::Random<300>>>(testbed, runs).await,
+            Self::Move1 => measure::<moves::Move<moves::Random<1>>>(testbed, runs).await,
             Self::Outputs => measure::<outputs::Outputs>(testbed, runs).await,
             Self::Rerun => measure::<rerun::Rerun>(testbed, runs).await,
             Self::Commits => measure::<commits::Commits>(testbed, runs).await,
@@ -159,6 +173,12 @@ impl Name {
             Self::Push => measure::<push::Push>(testbed, runs).await,
             Self::Reports => measure::<reports::Reports>(testbed, runs).await,
             Self::DataFiles => measure::<data_files::DataFiles>(testbed, runs).await,
+            Self::Project => measure::<project::Project<false>>(testbed, runs).await,
+            Self::ProjectContainerd => measure::<project::Project<true>>(testbed, runs).await,
+            Self::Snapshot => measure::<snapshot::Snapshot<false>>(testbed, runs).await,
+            Self::SnapshotContainerd => measure::<snapshot::Snapshot<true>>(testbed, runs).await,
+            Self::MovePackages => measure::<moves::Move<moves::Packages<false>>>(testbed, runs).await,
+            Self::MovePackagesContainerd => measure::<moves::Move<moves::Packages<true>>>(testbed, runs).await,
         }
     }
 }

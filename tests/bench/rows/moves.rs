@@ -1,17 +1,20 @@
 //! A child that starts on another Engine than its parent. Both Engines have the base image.
 
+use std::marker::PhantomData;
+
 use longshore_core::view::RunView;
 use longshore_tests::Fleet;
 use uuid::Uuid;
 
 use crate::client;
 use crate::failure::{Failure, Result};
-use crate::figure::{Figure, Goal};
+use crate::figure::{Figure, Goal, on_store};
 use crate::measure::Row;
 use crate::naive::Naive;
+use crate::packages;
 use crate::profile::step_times;
 use crate::registry::Registry;
-use crate::testbed::{self, IMAGE, Testbed, WORKLOAD};
+use crate::testbed::{self, Testbed, WORKLOAD};
 
 const LARGE: Figure = Figure {
     name: "move300",
@@ -34,36 +37,94 @@ const SMALL: Figure = Figure {
     ..LARGE
 };
 
-/// The benchmark for a layer of 1 or 300 MB.
-pub(crate) struct Move<const MB: u64> {
+const PACKAGES: Figure = Figure {
+    goal: Goal::RatioAtMost(0.2),
+    limit: Some(
+        "Longshore hashes the layer twice with SHA-256, and `docker load` copies and hashes it again. On the \
+         containerd store, the whole image is saved and loaded",
+    ),
+    ..LARGE
+};
+
+/// The layer that is moved.
+pub(crate) trait Layer {
+    const FIGURE: Figure;
+    const DESCRIPTION: &'static str;
+
+    /// A script that writes a layer which no host has yet.
+    fn script() -> String;
+
+    /// The testbed on which the script runs.
+    async fn sender(testbed: &Testbed) -> Result<Testbed>;
+}
+
+/// One file with 1 or 300 MB of random bytes.
+pub(crate) enum Random<const MB: u64> {}
+
+impl<const MB: u64> Layer for Random<MB> {
+    const FIGURE: Figure = if MB == 1 { SMALL } else { LARGE };
+    const DESCRIPTION: &'static str = "The data to transfer is random, and is generated anew for each run.";
+
+    fn script() -> String {
+        format!("head -c {MB}000000 /dev/urandom > /data")
+    }
+
+    async fn sender(testbed: &Testbed) -> Result<Testbed> {
+        Ok(testbed.clone())
+    }
+}
+
+/// Real Python packages. Their modification times make each layer new.
+pub(crate) enum Packages<const CONTAINERD: bool> {}
+
+impl<const CONTAINERD: bool> Layer for Packages<CONTAINERD> {
+    const FIGURE: Figure =
+        on_store!(CONTAINERD, "move-packages", "moving a layer of Python packages to another Docker Engine", PACKAGES);
+    const DESCRIPTION: &'static str = packages::DESCRIPTION;
+
+    fn script() -> String {
+        packages::UNPACK.to_owned()
+    }
+
+    async fn sender(testbed: &Testbed) -> Result<Testbed> {
+        packages::testbed(testbed, CONTAINERD).await
+    }
+}
+
+pub(crate) struct Move<L> {
     sender: Testbed,
     receiver: Testbed,
     fleet: Fleet,
     _registry: Registry,
+    engine: String,
     last: Option<RunView>,
+    layer: PhantomData<L>,
 }
 
-impl<const MB: u64> Move<MB> {
-    /// A script that writes a layer which no host has yet. `sync` keeps the disk writes out of the measured transfer.
+impl<L: Layer> Move<L> {
+    /// The parent's script. `sync` keeps its disk writes out of the measured transfer.
     fn fill() -> String {
-        format!("head -c {MB}000000 /dev/urandom > /data; sync")
+        format!("{}; sync", L::script())
     }
 }
 
-impl<const MB: u64> Row for Move<MB> {
-    const FIGURES: &'static [Figure] = &[if MB == 1 { SMALL } else { LARGE }];
+impl<L: Layer> Row for Move<L> {
+    const FIGURES: &'static [Figure] = &[L::FIGURE];
 
     async fn set_up(testbed: &Testbed) -> Result<Self> {
-        let receiver = testbed.second().await?;
-        let registry = Registry::start([testbed, &receiver]).await?;
-        let fleet = testbed.fleet(1).worker_at("two", &receiver.engine, 1).args(&["--pool", "other"]).start().await;
-        Ok(Self { sender: testbed.clone(), receiver, fleet, _registry: registry, last: None })
+        let sender = L::sender(testbed).await?;
+        let receiver = sender.second().await?;
+        let registry = Registry::start([&sender, &receiver]).await?;
+        let fleet = sender.fleet(1).worker_at("two", &receiver.engine, 1).args(&["--pool", "other"]).start().await;
+        let engine = sender.describe_engine().await?;
+        Ok(Self { engine, sender, receiver, fleet, _registry: registry, last: None, layer: PhantomData })
     }
 
     async fn ours(&mut self) -> Result<Vec<f64>> {
         let pipeline = format!(
-            "name: move\nsteps:\n  - {{name: parent, image: \"{IMAGE}\", run: \"{}\"}}\n  \
+            "name: move\nsteps:\n  - {{name: parent, image: \"{}\", run: \"{}\"}}\n  \
              - {{name: child, from: parent, pool: other, command: [{WORKLOAD}, stamp]}}\n",
+            self.sender.image,
             Self::fill()
         );
         let view = client::run(&self.fleet, &pipeline).await?.view;
@@ -77,7 +138,7 @@ impl<const MB: u64> Row for Move<MB> {
     async fn baseline(&mut self) -> Result<Vec<f64>> {
         let naive = Naive::connect(&self.sender)?;
         let image = Registry::name(&Uuid::new_v4().simple().to_string());
-        let parent = naive.start(IMAGE, &["sh", "-c", &Self::fill()]).await?;
+        let parent = naive.start(self.sender.image, &["sh", "-c", &Self::fill()]).await?;
         naive.wait(&parent).await?;
         self.sender.docker_output(&["commit", &parent, &image]).await?;
 
@@ -94,9 +155,12 @@ impl<const MB: u64> Row for Move<MB> {
     }
 
     fn settings(&self) -> String {
-        "The registry listens on the loopback interface. The data to transfer is random, and is generated anew for \
-         each run. Both sides are timed from the end of the commit to the child's first instruction."
-            .to_owned()
+        format!(
+            "The registry listens on the loopback interface. {} Both sides are timed from the end of the commit to the \
+             child's first instruction. {}",
+            L::DESCRIPTION,
+            self.engine
+        )
     }
 
     fn breakdown(&self) -> String {

@@ -55,12 +55,7 @@ impl Row for Run {
     }
 
     async fn ours(&mut self) -> Result<Vec<f64>> {
-        let run = |file| {
-            let mut command = Command::new(longshore_tests::binary::longshore());
-            command.args(["run", file, "--docker", &self.testbed.engine]).current_dir(&self.dir);
-            command.env("LONGSHORE_STATE", self.dir.join("state"));
-            command
-        };
+        let run = |file| self.testbed.longshore(&self.dir, &["run", file]);
         Ok(vec![median_seconds(run("one.yaml")).await?, median_seconds(run("ten.yaml")).await?])
     }
 
