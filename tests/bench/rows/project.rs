@@ -42,7 +42,10 @@ const FIRST_EDIT: Figure = Figure {
     ..EDITED
 };
 
-const UNCHANGED: Figure = Figure { limit: None, ..EDITED };
+const UNCHANGED: Figure = Figure {
+    limit: Some("`longshore run` starts a coordinator and a worker, and checks the metadata of every source file"),
+    ..EDITED
+};
 
 pub(crate) struct Project<const CONTAINERD: bool> {
     testbed: Testbed,
