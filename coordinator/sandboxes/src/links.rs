@@ -11,6 +11,7 @@ use longshore_driver::leadership::Term;
 use longshore_protocol::WorkerId;
 use longshore_protocol::link::Opener;
 use longshore_protocol::process::watch;
+use longshore_service::ServiceError;
 use longshore_supervisor::calls::Call;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -83,6 +84,10 @@ impl Sandboxes {
         let turn = if is_stopped() { Some(sandbox.turn.lock().await) } else { None };
         let record = sandbox.record();
         let call = if turn.is_some() && is_stopped() { Call::Pause } else { Call::Ping };
+        // A successor may have resumed the sandbox. If the store cannot tell, the record is the best that is known.
+        if matches!(call, Call::Pause) && matches!(self.check_not_replaced().await, Err(ServiceError::NotLeading)) {
+            return;
+        }
         if let Some(place) = record.place()
             && let Err(error) = self.ask_at(place, &record.reach, &call).await
         {

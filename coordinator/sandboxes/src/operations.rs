@@ -251,6 +251,7 @@ impl Sandboxes {
         resumption: Resumption,
     ) -> Result<bool, SandboxError> {
         let turn = sandbox.turn.lock().await;
+        self.check_not_replaced().await?;
         self.prepare_reboot(sandbox, &resumption).await?;
         let Resumption { timeout_ms, sizes, patience, .. } = resumption;
         let record = sandbox.record();

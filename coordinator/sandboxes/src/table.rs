@@ -134,6 +134,8 @@ impl Sandboxes {
     pub async fn term(&self) -> Result<Term, SandboxError> {
         let mut term = self.table.term.subscribe();
         drop(timeout(LOAD_WAIT, async { drop(term.wait_for(Option::is_some).await) }).await);
+        // A standby says so even while the store is down.
+        self.table.term().ok_or(ServiceError::NotLeading)?;
         self.check_not_replaced().await?;
         Ok(self.table.term().ok_or(ServiceError::NotLeading)?)
     }
