@@ -44,6 +44,8 @@ pub enum Capability {
     SourceUpdates,
     /// The worker follows a pull policy. Since 0.4.0.
     Pull,
+    /// The worker finds the snapshots on its Engine that have exchanged layers. Since 0.4.0.
+    ExchangedLayers,
     /// A capability from a later version. No worker of this version has it.
     #[serde(other)]
     Unknown,
@@ -65,6 +67,7 @@ impl Capability {
             Self::RenamedSecrets => "a secret with `env`",
             Self::SourceUpdates => "sources that are sent as changes to earlier ones",
             Self::Pull => "`pull`",
+            Self::ExchangedLayers => "a snapshot with exchanged layers",
             Self::Unknown => "something of a later version",
         }
     }
@@ -190,7 +193,7 @@ mod tests {
         let own = Capabilities::of_this_version();
         assert_eq!(
             serde_json::to_string(&own).unwrap(),
-            r#"["transfers","features","chained_builds","rows","fresh","gpus","guards","sandboxes","reports","renamed_secrets","source_updates","pull"]"#
+            r#"["transfers","features","chained_builds","rows","fresh","gpus","guards","sandboxes","reports","renamed_secrets","source_updates","pull","exchanged_layers"]"#
         );
         assert!(own.covers(read(r#"["chained_builds"]"#)));
         assert!(!own.covers(read(r#"["chained_builds", "teleport"]"#)));

@@ -197,6 +197,9 @@ pub struct AttemptResult {
     /// started from. That snapshot is kept for as long as the attempt's run needs it (P27).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub staged: Option<Box<SnapshotId>>,
+    /// Whether the cached snapshot may have exchanged layers, so that it does not serve `snapshot: always` as it is.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_be_exchanged: bool,
 }
 
 impl AttemptResult {
@@ -218,6 +221,7 @@ impl AttemptResult {
             container_use: None,
             observed: None,
             staged: None,
+            may_be_exchanged: false,
         }
     }
 }

@@ -39,7 +39,7 @@ mod watch;
 
 use std::process::ExitCode;
 
-use longshore_supervisor::wire::ORPHAN_MS_DEFAULT;
+use longshore_supervisor::wire::{EXIT_PLACEHOLDER, MARKER, ORPHAN_MS_DEFAULT};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use supervisor::{End, Supervisor};
 
@@ -77,6 +77,10 @@ fn main() -> ExitCode {
         // kill the host's processes.
         eprintln!("longshore-supervisor is not process 1: refused");
         return ExitCode::from(EXIT_USAGE);
+    }
+    if rustix::fs::lstat(format!("/{MARKER}")).is_ok() {
+        eprintln!("longshore-supervisor: a layer of this image has never got its files");
+        return ExitCode::from(EXIT_PLACEHOLDER);
     }
     sys::hide();
     raise_open_files();

@@ -56,6 +56,16 @@ def test_on_the_containerd_store_that_needs_its_directory(containerd_store, inst
     assert reuses_a_container(install(MINIMAL, site, containerd_store, values, less)) == mounted
 
 
+@pytest.mark.parametrize(("snapshots", "way"), [("auto", "exchange"), ("commit", "commit_configured")])
+def test_the_operator_chooses_how_snapshots_are_made(install, site, snapshots, way):
+    node = install(MINIMAL, site, {"worker": {"snapshots": snapshots}})
+    [coordinator], worker = node.start_coordinators(), node.start_worker()
+    client = Client(coordinator.ready())
+    worker.ready()
+    client.passes({"run": "touch /new"}, {"name": "child", "from": "step", "fresh": True, "run": "cat /new"})
+    assert f'longshore_worker_snapshots_total{{way="{way}"}} 1' in requests.get(worker.url("metrics") + "/metrics").text
+
+
 @pytest.mark.short
 @pytest.mark.parametrize(
     ("docker", "roots"),

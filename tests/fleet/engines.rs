@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use longshore_tests::disk::SmallDisk;
-use longshore_tests::engine::{containers, docker, images, try_docker};
+use longshore_tests::engine::{containers, docker, image_of, images, try_docker};
 use longshore_tests::fan_out::BUSYBOX;
 use longshore_tests::private_services::{PrivateServices, import_base_images};
 use longshore_tests::services;
@@ -42,7 +42,7 @@ pub(crate) fn snapshots(engine: &str) -> Vec<String> {
 }
 
 pub(crate) fn has_image(engine: &str, image: &str) -> bool {
-    try_docker(engine, &["image", "inspect", image]).status.success()
+    try_docker(engine, &["image", "inspect", &image_of(engine, image)]).status.success()
 }
 
 /// Makes an image that no other Engine has, with a layer that holds `/marker`. The image cannot be pulled from the

@@ -86,7 +86,7 @@ class Proxy(BaseHTTPRequestHandler):
             status, body = refusal
             headers = {"Content-Type": "application/json" if body.startswith(b"{") else "text/plain"}
         else:
-            accept = {"Accept": f"{MANIFEST}, {INDEX}"}
+            accept = {"Accept": f"{MANIFEST}, {INDEX}, application/vnd.oci.image.manifest.v1+json"}
             answer = requests.get(registry.upstream + self.path, headers=accept, timeout=TIMEOUT_S)
             status, body, headers = answer.status_code, answer.content, answer.headers
         registry.statuses.append(status)

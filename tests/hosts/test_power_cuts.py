@@ -2,16 +2,13 @@
 
 import json
 import os
-import re
 import shutil
 import socket
-import threading
-from contextlib import suppress
-from socketserver import BaseRequestHandler, ThreadingUnixStreamServer
 
 import pytest
 from disks import as_root, loop_disk, own_host
 from harness import ADMIN, AS_ROOT, BUSYBOX, TIMEOUT_S, until
+from holding_proxy import HoldingProxy
 from registry import running_registry, small_layer
 
 STORES = ["overlay2", "containerd"]
@@ -39,7 +36,7 @@ def test_a_reported_snapshot_survives(user, store, worker):
     with own_host(user, store) as host:
         host.start_worker(prefix=prefix_of(worker, host))
         # The Engine syncs its disk by accident whenever a container comes or goes. So the worker gets time to start its
-        # own containers, and the child stays in the parent's.
+        # own containers.
         user.run({"run": "true"})
         wait = "if [ $LONGSHORE_ATTEMPT = 1 ]; then echo waiting; mkfifo /never; cat /never; fi; "
         user.ok("submit", user.file(PARENT, CHILD | {"run": wait + CHILD["run"]}))
@@ -65,44 +62,6 @@ def test_the_step_of_a_parked_container_runs_again(user):
         user.ok("watch", "last")
 
 
-class HoldingProxy(ThreadingUnixStreamServer):
-    """Passes calls on to an Engine, and keeps back the answer to those that match a pattern."""
-
-    daemon_threads = True
-
-    def __init__(self, host, pattern):
-        super().__init__(str(host.disk.folder / "proxy"), Connection)
-        self.engine = host.engine.removeprefix("unix://")
-        self.pattern = pattern
-        self.has_held = threading.Event()
-        threading.Thread(target=self.serve_forever, daemon=True).start()
-
-    def server_close(self):
-        self.shutdown()
-        super().server_close()
-
-
-class Connection(BaseRequestHandler):
-    holds = False
-
-    def handle(self):
-        with socket.socket(socket.AF_UNIX) as engine, suppress(OSError):
-            engine.connect(self.server.engine)
-            threading.Thread(target=self.answer, args=[engine], daemon=True).start()
-            while data := self.request.recv(65536):
-                self.holds |= bool(re.match(self.server.pattern, data))
-                engine.sendall(data)
-
-    def answer(self, engine):
-        with suppress(OSError):
-            while data := engine.recv(65536):
-                if self.holds:
-                    self.server.has_held.set()
-                else:
-                    self.request.sendall(data)
-            self.request.shutdown(socket.SHUT_RDWR)
-
-
 @pytest.mark.parametrize("store", STORES)
 @pytest.mark.parametrize("moment", ["committed", "loaded", "loaded-and-named"])
 def test_a_snapshot_that_the_engine_has_just_made_is_whole_or_unused(user, store, moment):
@@ -112,7 +71,7 @@ def test_a_snapshot_that_the_engine_has_just_made_is_whole_or_unused(user, store
         "loaded-and-named": rb"DELETE \S*/images/longshore-draft",
     }[moment]
     with own_host(user, store) as host, HoldingProxy(host, call) as proxy:
-        host.start_worker(engine=f"unix://{proxy.server_address}")
+        host.start_worker("--snapshots", "commit", engine=f"unix://{proxy.server_address}")
         user.run({"run": "true"})
         parent = PARENT
         if moment != "committed":

@@ -5,6 +5,9 @@ use std::process::{Command, Output};
 
 use serde_json::Value;
 
+/// The suffix of an image that has exchanged layers.
+pub const LOCAL: &str = ".local";
+
 /// Runs `docker ARGS` against the Engine at this address and returns its output. It must succeed.
 pub fn docker(engine: &str, args: &[&str]) -> String {
     let output = try_docker(engine, args);
@@ -54,13 +57,19 @@ pub fn belongs_to_worker(name: &str) -> bool {
     matches!(name.strip_prefix("longshore.").and_then(|rest| rest.split('.').nth(1)), Some("net" | "view"))
 }
 
+/// The name of a snapshot's image, which has a suffix if the image has exchanged layers. Other names stay as they are.
+pub fn image_of(engine: &str, snapshot: &str) -> String {
+    let local = format!("{snapshot}{LOCAL}");
+    if try_docker(engine, &["image", "inspect", &local]).status.success() { local } else { snapshot.to_owned() }
+}
+
 /// How many layers an image has.
 pub fn layers(engine: &str, image: &str) -> usize {
     get(engine, &format!("/images/{image}/json"))["RootFS"]["Layers"].as_array().expect("a list of layers").len()
 }
 
-/// The references of the images in a repository.
+/// The references of the images in a repository, without the suffix [`LOCAL`].
 pub fn images(engine: &str, repository: &str) -> Vec<String> {
     let list = docker(engine, &["image", "ls", "--format", "{{.Repository}}:{{.Tag}}", repository]);
-    list.lines().map(str::to_owned).collect()
+    list.lines().map(|name| name.trim_end_matches(LOCAL).to_owned()).collect()
 }

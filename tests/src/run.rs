@@ -164,7 +164,9 @@ impl<'a> Run<'a> {
         for engine in self.fleet.engines().iter().filter(|_| !snapshots.is_empty()) {
             // Each snapshot exists on only one of the Docker Engines. Without `--force`, the containerd store keeps the
             // parent of an image.
-            let args = ["image", "rm", "--force"].into_iter().chain(snapshots.iter().map(|snapshot| snapshot.as_str()));
+            let names: Vec<_> =
+                snapshots.iter().flat_map(|id| [id.to_string(), format!("{id}{}", crate::engine::LOCAL)]).collect();
+            let args = ["image", "rm", "--force"].into_iter().chain(names.iter().map(String::as_str));
             let removal = try_docker(engine, &args.collect::<Vec<_>>());
             let said = String::from_utf8_lossy(&removal.stderr);
             let were_absent = !said.is_empty() && said.lines().all(|line| line.contains("No such image"));

@@ -159,6 +159,8 @@ pub struct Config {
     /// Whether to run without supervisors, even where they would work. Every command is then its container's first
     /// process. No container is kept for a child step, or taken over after a restart.
     pub direct: bool,
+    /// How the worker makes snapshots.
+    pub snapshots: SnapshotMode,
     /// P17: how long a container lives without its worker.
     pub orphan: Duration,
     /// The file that caches what earlier workers detected about the Engine. It is set for a worker that lives for a
@@ -178,6 +180,15 @@ pub struct Config {
     pub leaving: Duration,
     /// Whether sandboxes keep running when the worker stops, so that its next process can adopt them (P34).
     pub keeps_sandboxes: bool,
+}
+
+/// How a worker makes snapshots.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SnapshotMode {
+    /// Keep a container's upper directory as its layer, if a trial shows that this works on the Engine.
+    Auto,
+    /// Use `docker commit`, and never write into the Engine's directories.
+    Commit,
 }
 
 impl Config {
@@ -224,6 +235,7 @@ impl Config {
             relay: None,
             dial: None,
             direct: false,
+            snapshots: SnapshotMode::Auto,
             orphan: ORPHAN,
             drain: DRAIN,
             leaving: LEAVING,

@@ -7,7 +7,7 @@ use longshore_engine::clock::averaged;
 
 /// The lowest cost that is assumed for a commit. Without this minimum, a fast Engine would commit chains of short steps
 /// all the time.
-pub(crate) const COMMIT_AT_LEAST: Duration = Duration::from_millis(90);
+const COMMIT_AT_LEAST: Duration = Duration::from_millis(90);
 
 /// The time that creating a container is assumed to take, until the worker has created and measured one.
 const CREATE_UNMEASURED: Duration = Duration::from_millis(250);
@@ -20,14 +20,9 @@ pub(crate) struct Costs {
 }
 
 impl Costs {
-    /// How long a commit usually takes. `None` before the first commit.
-    pub(crate) fn commit(&self) -> Option<Duration> {
-        self.commit
-    }
-
-    /// How long it usually takes until a new container can run a command.
-    pub(crate) fn create(&self) -> Duration {
-        self.create.unwrap_or(CREATE_UNMEASURED)
+    /// How long a snapshot and a new container from it usually take.
+    pub(crate) fn checkpoint(&self) -> Duration {
+        self.commit.unwrap_or_default().max(COMMIT_AT_LEAST) + self.create.unwrap_or(CREATE_UNMEASURED)
     }
 
     /// Records how long a successful commit took.
@@ -50,8 +45,8 @@ mod tests {
         let ms = Duration::from_millis;
         let mut costs = Costs::default();
         (0..3).for_each(|_| costs.add_commit(ms(100)));
-        assert_eq!(costs.commit(), Some(ms(100)));
+        assert_eq!(costs.commit, Some(ms(100)));
         (0..40).for_each(|_| costs.add_commit(ms(300)));
-        assert!((ms(290)..=ms(300)).contains(&costs.commit().unwrap()), "{costs:?}");
+        assert!((ms(290)..=ms(300)).contains(&costs.commit.unwrap()), "{costs:?}");
     }
 }

@@ -51,7 +51,7 @@ pub mod step;
 mod transfer;
 mod workspace;
 
-pub use config::{BlobSource, Config, Dial, Relay};
+pub use config::{BlobSource, Config, Dial, Relay, SnapshotMode};
 pub use error::WorkerError;
 pub use limits::{HostLimits, Limits};
 pub use metrics::{BUCKETS, METRICS};

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use longshore_engine::SnapshotWay;
 use longshore_engine::call_limits;
 use longshore_engine::namespace_metrics::NAMESPACE_METRICS;
 use longshore_protocol::Outcome;
@@ -30,6 +31,7 @@ pub(crate) const CONTAINERS_SWEPT: &str = "longshore_worker_containers_swept_tot
 pub(crate) const PARKED: &str = "longshore_worker_parked";
 pub(crate) const PARENTS: &str = "longshore_worker_parents_total";
 pub(crate) const COMMITS: &str = "longshore_worker_commits_total";
+pub(crate) const SNAPSHOTS: &str = "longshore_worker_snapshots_total";
 pub(crate) const COMMITS_AVOIDED: &str = "longshore_worker_commits_avoided_total";
 pub(crate) const ADOPTED: &str = "longshore_worker_adopted_total";
 pub(crate) const CLEANUPS: &str = "longshore_worker_tidying";
@@ -199,8 +201,15 @@ pub const METRICS: &[MetricDoc] = &[
     MetricDoc {
         name: COMMITS,
         kind: MetricKind::Counter,
-        help: "Snapshots that the worker made with `docker commit`, by cause.",
+        help: "Snapshots that the worker made, by cause.",
         labels: &[("cause", Cause::WORDS)],
+    },
+    MetricDoc {
+        name: SNAPSHOTS,
+        kind: MetricKind::Counter,
+        help: "Snapshots by how they were made: by an exchange, as an ordinary image because one was needed, or by \
+               `docker commit` because the exchange is turned off, has failed its trial, or has failed for one container.",
+        labels: &[("way", <SnapshotWay as strum::VariantNames>::VARIANTS)],
     },
     MetricDoc {
         name: COMMITS_AVOIDED,

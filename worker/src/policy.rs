@@ -26,9 +26,8 @@
 //! kind and it is the oldest. Each kind has further reasons:
 //!
 //! - A parked container is removed if it cannot be cleaned, cannot take its child's limits or does not fit the child,
-//!   or if a commit of it may still be running. It is committed first, unless nobody needs its files. The files are
-//!   lost if that commit fails, or if a stopping worker runs out of time. A parked container is also committed when a
-//!   second child is waiting for it.
+//!   or if a second child is waiting for it. It is committed first, unless nobody needs its files. The files are lost if
+//!   that commit fails, or if a stopping worker runs out of time.
 //! - A spare container is removed if a sibling's changes cannot be undone, if it cannot take a sibling's limits, or
 //!   when its snapshot is removed. It is also removed if the sibling [may be committed](may_be_committed), and the
 //!   commit would lose details of the restored files.
@@ -39,6 +38,7 @@
 
 use std::time::Duration;
 
+use longshore_engine::SnapshotForm;
 use longshore_protocol::Outcome;
 use longshore_protocol::job::{Handover, Job};
 
@@ -122,25 +122,18 @@ pub(crate) enum Fate {
     Remove,
 }
 
-/// Decides what happens to a container. Call this after the commit, if there is one.
+/// Decides what happens to a container. Call this after the commit, if there is one: a snapshot ends its container.
 pub(crate) fn fate(facts: &Facts<'_>) -> Fate {
     let passed = facts.outcome.is_passed();
     let failed = facts.outcome.is_users_failure();
-    let serves_a_child = match facts.handover {
-        Handover::Nothing | Handover::Always => false,
-        Handover::Live => true,
-        // Do not keep the container for a child step if its commits are slow, because the child's commit would probably
-        // write the whole layer again. Do not keep the container of a data set row either, because a row's child starts
-        // from the snapshot.
-        Handover::Snapshot | Handover::Cached { .. } => !facts.is_row && !facts.chain.is_heavy(&facts.costs),
-    };
+    let serves_a_child = *facts.handover == Handover::Live;
     // A container that had secrets is not kept, because the command may have copied them into files that nobody asked
     // to keep. A row's container is not kept either, because a debug session on a row starts from the parent's files.
-    let serves_debugging = failed && !facts.is_committed && !facts.has_secrets && !facts.is_row;
+    let serves_debugging = failed && !facts.has_secrets && !facts.is_row;
     // When failures are frequent, prefer reusing the container to keeping it for debugging. Siblings must be able to
     // reuse containers even when most of them fail.
     let siblings_need_it = facts.may_reset && facts.is_flooded;
-    if !facts.is_idle {
+    if !facts.is_idle || facts.is_committed {
         Fate::Remove
     } else if passed && serves_a_child && facts.may_park {
         Fate::Park
@@ -206,6 +199,28 @@ pub(crate) fn leaves_container_to_sibling(job: &Job) -> bool {
 /// child step.
 pub(crate) fn may_be_committed(job: &Job) -> bool {
     job.handover != Handover::Nothing || job.hands_over_failed
+}
+
+/// The kind of image that a step's snapshot must be.
+pub(crate) fn snapshot_form(may_exchange: bool) -> SnapshotForm {
+    if may_exchange { SnapshotForm::Fastest } else { SnapshotForm::Ordinary }
+}
+
+/// The kind of image that a step must start from. A row must not see whether its files are the parent's own inodes, as
+/// git's index would. A sandbox is committed while it lives, and such a layer cannot be packed on top of exchanged ones.
+pub(crate) fn base_form(job: &Job) -> SnapshotForm {
+    let features = &job.spec.features;
+    if features.row.is_some() || features.sandbox.is_some() { SnapshotForm::Ordinary } else { SnapshotForm::Fastest }
+}
+
+/// The kind of image for a step's staged sources. An exchanged one would be copied again for each ordinary snapshot.
+pub(crate) fn staged_form(job: &Job) -> SnapshotForm {
+    if may_be_committed(job) && !job.may_exchange { SnapshotForm::Ordinary } else { base_form(job) }
+}
+
+/// Whether it pays to prepare an exchange while the step runs.
+pub(crate) fn expects_exchange(job: &Job) -> bool {
+    job.may_exchange && matches!(job.handover, Handover::Snapshot | Handover::Cached { .. })
 }
 
 /// Why a container is committed: the values of the label `cause`.
@@ -282,15 +297,16 @@ mod tests {
         use Fate::{Park, Remove};
         let infra = Outcome::infra(InfraStage::Exec, "x");
         let decide = |handover: &Handover, outcome: &Outcome, may_park, ran_ms| {
-            let facts = Facts { may_park, chain: Chain { ran_ms, ..Chain::default() }, ..facts(handover, outcome) };
-            (commit_cause(&facts), fate(&facts))
+            let facts = Facts { may_park, chain: Chain { ran_ms }, ..facts(handover, outcome) };
+            let cause = commit_cause(&facts);
+            (cause, fate(&Facts { is_committed: cause.is_some(), ..facts }))
         };
         let cached = Handover::Cached { id: SnapshotId("longshore/cache:k".to_owned()) };
         for (handover, passed_and_parks, parks_nothing) in [
             (&Handover::Nothing, (None, Remove), (None, Remove)),
             (&Handover::Live, (None, Park), (Some(Cause::Evicted), Remove)),
-            (&Handover::Snapshot, (Some(Cause::Asked), Park), (Some(Cause::Asked), Remove)),
-            (&cached, (Some(Cause::Key), Park), (Some(Cause::Key), Remove)),
+            (&Handover::Snapshot, (Some(Cause::Asked), Remove), (Some(Cause::Asked), Remove)),
+            (&cached, (Some(Cause::Key), Remove), (Some(Cause::Key), Remove)),
             (&Handover::Always, (Some(Cause::Always), Remove), (Some(Cause::Always), Remove)),
         ] {
             assert_eq!(decide(handover, &Outcome::Passed, true, 5), passed_and_parks, "{handover:?}");
@@ -299,7 +315,7 @@ mod tests {
             let always = (*handover == Handover::Always).then_some(Cause::Always);
             assert_eq!(decide(handover, &FAILED, true, 600_000), (always, Remove), "{handover:?}");
         }
-        assert_eq!(decide(&Handover::Live, &Outcome::Passed, true, 600_000), (Some(Cause::Checkpoint), Park));
+        assert_eq!(decide(&Handover::Live, &Outcome::Passed, true, 600_000), (Some(Cause::Checkpoint), Remove));
         let direct = Facts { supervised: false, may_park: false, ..facts(&Handover::Live, &Outcome::Passed) };
         assert_eq!((commit_cause(&direct), fate(&direct)), (Some(Cause::Direct), Remove));
     }
@@ -318,14 +334,6 @@ mod tests {
     fn spares_do_not_pile_up_behind_a_slow_engine() {
         let sibling = Facts { may_reset: true, spares_max: 2, ..facts(&Handover::Nothing, &Outcome::Passed) };
         assert_eq!([3, 4].map(|spares| fate(&Facts { spares, ..sibling })), [Fate::Reset, Fate::Remove]);
-    }
-
-    #[test]
-    fn a_heavy_container_is_parked_only_in_a_chain_that_does_not_commit() {
-        let mut chain = Chain::default();
-        chain.record_commit(Some(100_000_000), Duration::from_secs(1));
-        let of = |handover| fate(&Facts { chain, ..facts(handover, &Outcome::Passed) });
-        assert_eq!((of(&Handover::Live), of(&Handover::Snapshot)), (Fate::Park, Fate::Remove));
     }
 
     #[test]

@@ -35,6 +35,7 @@ longshore/pool: {{ quote .pool.name }}
 {{- $containerdRoot := dig "containerdRoot" "/var/lib/containerd" $worker.docker }}
 {{- if or (not $worker.docker.dataRoot) (eq $containerdRoot (toString $worker.docker.dataRoot)) }}{{ $containerdRoot = "" }}{{ end }}
 {{- $ca := include "longshore.caKey" $root }}
+{{- $exchanges := eq (dig "snapshots" "commit" $worker) "auto" }}
 {{- $stepCa := dig "caCert" "existingSecret" "" $worker }}
 {{- $logins := include "longshore.registrySecret" $root -}}
 metadata:
@@ -104,6 +105,9 @@ spec:
         - --drain={{ max 0 (sub (int $worker.terminationGracePeriodSeconds) 25) }}
         - --metrics=0.0.0.0:{{ $worker.metricsPort }}
       env: {{- include "longshore.env" $root | nindent 8 }}
+        # A variable instead of a flag, so that the chart also starts workers before 0.4.0.
+        - name: LONGSHORE_SNAPSHOTS
+          value: {{ ternary "auto" "commit" $exchanges }}
         {{- if $logins }}
         - name: DOCKER_CONFIG
           value: /etc/longshore/docker
@@ -122,7 +126,7 @@ spec:
         runAsUser: 0
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true
-        capabilities: {drop: [ALL], add: [DAC_OVERRIDE{{ if $worker.reuseContainers }}, SYS_ADMIN{{ end }}]}
+        capabilities: {drop: [ALL], add: [DAC_OVERRIDE{{ if or $worker.reuseContainers $exchanges }}, SYS_ADMIN{{ end }}{{ if $exchanges }}, CHOWN, FOWNER{{ end }}]}
       volumeMounts:
         # The socket's directory, since a restarted Engine makes a new socket. Not at its path on the node: /var/run is
         # a link to /run, and would cover what Kubernetes mounts there. A socket works on a read-only mount.
@@ -139,14 +143,14 @@ spec:
         {{- with $worker.docker.dataRoot }}
         - name: data-root
           mountPath: {{ . }}
-          readOnly: true
+          readOnly: {{ not $exchanges }}
           mountPropagation: HostToContainer
         {{- end }}
         {{- with $containerdRoot }}
         # The worker follows the paths in a container's mount options to its layers.
         - name: containerd-root
           mountPath: {{ . }}
-          readOnly: true
+          readOnly: {{ not $exchanges }}
           mountPropagation: HostToContainer
         {{- end }}
         {{- if $logins }}

@@ -1,12 +1,13 @@
-//! The flags that control when a host pulls images, and which extra CA certificates its containers trust.
+//! The flags that control when a host pulls images, how it makes snapshots, and which extra CA certificates its
+//! containers trust.
 
 use std::path::{Path, PathBuf};
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use longshore_pipeline::pull_policy;
 use longshore_protocol::pull::PullPolicy;
 use longshore_protocol::tls;
-use longshore_worker::Config;
+use longshore_worker::{Config, SnapshotMode};
 
 use crate::failure::Failure;
 
@@ -19,6 +20,16 @@ pub(crate) struct ImageArgs {
     /// A PEM file with CA certificates that all steps and sandboxes trust, in addition to those of their images
     #[arg(long, env = "LONGSHORE_CA_CERT", value_name = "FILE")]
     ca_cert: Option<PathBuf>,
+
+    /// How to make snapshots: auto keeps a container's own directory where that works, commit always copies it
+    #[arg(long, env = "LONGSHORE_SNAPSHOTS", value_name = "HOW", default_value = "auto")]
+    snapshots: Snapshots,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Snapshots {
+    Auto,
+    Commit,
 }
 
 impl ImageArgs {
@@ -28,7 +39,11 @@ impl ImageArgs {
             return Err(Failure::input("--ca-cert needs a supervisor, and --direct has none"));
         }
         let ca_certificates = self.ca_cert.as_deref().map(read_certificates).transpose()?.unwrap_or_default();
-        Ok(Config { pull: Some(self.pull), ca_certificates, ..config })
+        let snapshots = match self.snapshots {
+            Snapshots::Auto => SnapshotMode::Auto,
+            Snapshots::Commit => SnapshotMode::Commit,
+        };
+        Ok(Config { pull: Some(self.pull), ca_certificates, snapshots, ..config })
     }
 }
 

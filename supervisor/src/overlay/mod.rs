@@ -5,14 +5,22 @@
 //! records the upper directory, and `diff` later compares that directory with the record and the image. A worker
 //! without permission to read these directories delegates this work to a [`viewer`].
 //!
-//! This code is read-only and blocking, and never follows symbolic links. No command may be running in the container.
-//! After any error the container cannot be reset.
+//! A [`LayerStore`] makes snapshots of the same directories: `survey` measures the upper one, `exchange` turns it into
+//! an image's layer, and `pack` writes a layer as a tar.
+//!
+//! This code blocks, and never follows symbolic links. Only `exchange` writes. No command may be running in the
+//! container. After any error the container cannot be reset.
 
 mod baseline;
+mod connection;
 mod diff;
 mod entry;
+mod exchange;
 mod image;
 mod mount;
+mod pack;
+mod store;
+mod survey;
 mod unfit;
 pub mod viewer;
 
@@ -22,7 +30,10 @@ use std::path::{Path, PathBuf};
 
 pub use self::baseline::Baseline;
 pub use self::diff::Difference;
+pub use self::exchange::Exchange;
 pub use self::mount::{Overlay, sees_trusted_attributes};
+pub use self::store::LayerStore;
+pub use self::survey::{Survey, sockets};
 pub use self::unfit::{Obstacle, Unfit};
 
 /// Calls `found` for every entry below a directory, with the entry's path relative to that directory. Links are not

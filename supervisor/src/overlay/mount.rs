@@ -14,6 +14,9 @@ const CAP_SYS_ADMIN: u64 = 1 << 21;
 const TRUSTED: &str = "trusted.overlay.";
 const USER: &str = "user.overlay.";
 
+/// With these features of overlayfs, an upper directory refers to files outside itself.
+const INDIRECT: [&str; 3] = ["metacopy", "redirect_dir", "index"];
+
 /// A mounted overlay.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Overlay {
@@ -23,6 +26,8 @@ pub struct Overlay {
     pub(super) lower: Vec<PathBuf>,
     /// Whether the overlay is mounted with `userxattr`.
     is_rootless: bool,
+    /// The mount's options for the features in [`INDIRECT`], such as `index=off`.
+    features: Vec<String>,
 }
 
 impl Overlay {
@@ -31,6 +36,42 @@ impl Overlay {
     pub fn of(pid: i32, upper: Option<&Path>) -> io::Result<Self> {
         let mounts = fs::read_to_string(format!("/proc/{pid}/mountinfo"))?;
         Self::parse(&mounts, upper).ok_or_else(|| io::Error::other("its root is not a plain overlay mount"))
+    }
+
+    /// Like [`of`](Self::of), for a runtime such as gVisor, whose process does not have the container's root. The
+    /// process's parent, which is containerd's shim, sees where the Engine has mounted that root.
+    pub fn of_sandboxed(pid: i32, container_id: &str, upper: Option<&Path>) -> io::Result<Self> {
+        let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
+        let shim = status.lines().find_map(|line| line.strip_prefix("PPid:")).unwrap_or_default().trim();
+        let mounts = fs::read_to_string(format!("/proc/{shim}/mountinfo"))?;
+        // overlay2 mounts the root beside its upper directory, and the containerd store under the container's id.
+        let own = upper.and_then(|upper| upper.parent()?.file_name()?.to_str()).unwrap_or(container_id);
+        let is_own = |line: &&str| line.split(' ').nth(4).is_some_and(|at| at.split('/').any(|part| part == own));
+        let found = mounts.lines().filter(is_own).find_map(|line| Self::parse_line(line, upper));
+        found.ok_or_else(|| io::Error::other("its root is not a plain overlay mount"))
+    }
+
+    /// Checks that the upper directory is a complete layer, in which no step can have forged the overlay's attributes.
+    pub fn check_plain(&self) -> io::Result<()> {
+        if self.is_rootless {
+            return Err(io::Error::other("the Engine is rootless"));
+        }
+        for feature in INDIRECT {
+            // The kernel lists an option only if it differs from the default.
+            let is_on = match self.features.iter().find(|option| option.starts_with(feature)) {
+                Some(option) => option.ends_with("=on"),
+                None => fs::read_to_string(format!("/sys/module/overlay/parameters/{feature}"))?.trim() != "N",
+            };
+            if is_on {
+                return Err(io::Error::other(format!("overlayfs has `{feature}` turned on")));
+            }
+        }
+        Ok(())
+    }
+
+    /// The directory that holds everything that the container has written.
+    pub fn upper(&self) -> &Path {
+        &self.upper
     }
 
     /// Checks that this process finds the overlay's directories.
@@ -78,6 +119,10 @@ impl Overlay {
     /// `id parent major:minor root at options optional* - kind source options`.
     fn parse(mounts: &str, upper: Option<&Path>) -> Option<Self> {
         let line = mounts.lines().rfind(|line| line.split(' ').skip(3).take(2).eq(["/", "/"]))?;
+        Self::parse_line(line, upper)
+    }
+
+    fn parse_line(line: &str, upper: Option<&Path>) -> Option<Self> {
         let (_source, options) = line.split_once(" - overlay ")?.1.split_once(' ')?;
         let options = options.replace(r"\040", " ");
         if options.contains('\\') || options.contains("::") {
@@ -91,7 +136,9 @@ impl Overlay {
         let lower = values("lowerdir=").flat_map(|list| list.split(':')).chain(values("lowerdir+="));
         let lower: Vec<_> = lower.map(|layer| home.join(layer)).collect();
         let is_rootless = values("userxattr").next().is_some();
-        (!lower.is_empty()).then(|| Self { upper: upper.to_owned(), lower, is_rootless })
+        let features = options.split(',').filter(|option| INDIRECT.iter().any(|name| option.starts_with(name)));
+        let features = features.map(str::to_owned).collect();
+        (!lower.is_empty()).then(|| Self { upper: upper.to_owned(), lower, is_rootless, features })
     }
 }
 
@@ -124,10 +171,24 @@ mod tests {
             ("lowerdir=2/fs:1/fs,upperdir=3/fs", Some("/a b/3/fs")),
         ] {
             let lower = vec!["/a b/2/fs".into(), "/a b/1/fs".into()];
-            let expected = Overlay { upper: "/a b/3/fs".into(), lower, is_rootless: false };
+            let expected = Overlay { upper: "/a b/3/fs".into(), lower, is_rootless: false, features: Vec::new() };
             assert_eq!(parse(&format!("overlay overlay rw,{options}"), upper), Some(expected), "{options}");
         }
         assert_eq!(parse("overlay overlay lowerdir=/l,upperdir=/s/3/fs,userxattr", None).unwrap().prefix(), USER);
+    }
+
+    #[test]
+    fn an_upper_directory_that_refers_to_other_files_is_no_layer() {
+        let check = |options: &str| {
+            parse(&format!("overlay overlay lowerdir=/l,upperdir=/s/3/fs,{options}"), None).unwrap().check_plain()
+        };
+        let plain = "metacopy=off,redirect_dir=off,index=off";
+        check(plain).unwrap();
+        assert!(check(&format!("{plain},userxattr")).is_err());
+        for feature in INDIRECT {
+            let error = check(&plain.replace(&format!("{feature}=off"), &format!("{feature}=on"))).unwrap_err();
+            assert!(error.to_string().contains(feature), "{error}");
+        }
     }
 
     #[test]

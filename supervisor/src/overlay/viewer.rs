@@ -1,5 +1,6 @@
 //! Keeps [`Baseline`]s for a worker that lacks permission to read the Docker Engine's layers. The viewer
-//! (`src/bin/viewer.rs`) is a helper program that runs in a container with that permission.
+//! (`src/bin/viewer.rs`) is a helper program that runs in a container with that permission. It also answers
+//! the calls of a [`LayerStore`].
 //!
 //! Each baseline uses its own connection, and is dropped when that connection closes. The viewer always keeps one idle
 //! connection open to the worker's socket, and exits when that connection closes, so it never outlives its worker. A
@@ -14,24 +15,32 @@
 //!    |<- Result<Difference, Unfit>, originals --|
 //! ```
 
-use std::io::{self, BufRead as _, BufReader, Read as _, Write};
+use std::io::{self, BufReader, Read as _, Write};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
+use std::time::Duration;
 
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-
-use super::{Baseline, Difference, Overlay, Unfit};
+use super::connection::Connection;
+use super::{Baseline, Difference, LayerStore, Overlay, Unfit, store};
 use crate::wire::FileTime;
+
+/// The first byte of a connection says what the worker uses it for.
+const FOR_BASELINE: u8 = 0;
+const FOR_STORE: u8 = 1;
+
+/// The timeout for a call to the [`LayerStore`]. A sync may have to write gigabytes to a slow disk.
+const STORE_ANSWER: Duration = Duration::from_mins(10);
 
 /// Serves a worker's requests until the worker disconnects.
 pub fn serve(socket: &Path) {
+    let mut purpose = [0];
     while let Ok(mut stream) = UnixStream::connect(socket)
-        && stream.read_exact(&mut [0]).is_ok()
+        && stream.read_exact(&mut purpose).is_ok()
     {
+        let serve = if purpose == [FOR_STORE] { store::serve } else { serve_baseline };
         // Serve each connection in its own thread, so that one large comparison does not hold up the others. Errors are
         // ignored here, because they close the connection, which the worker notices.
-        let _ = std::thread::Builder::new().spawn(move || serve_baseline(Connection(BufReader::new(stream))));
+        let _ = std::thread::Builder::new().spawn(move || serve(Connection(BufReader::new(stream))));
     }
 }
 
@@ -58,7 +67,7 @@ impl Viewed {
     /// Starts using the idle connection that the viewer process has opened in advance. An error means that the viewer
     /// has exited.
     pub fn claim(mut stream: UnixStream) -> io::Result<Self> {
-        stream.write_all(&[0])?;
+        stream.write_all(&[FOR_BASELINE])?;
         Ok(Self(Connection(BufReader::new(stream))))
     }
 
@@ -84,21 +93,9 @@ impl Viewed {
     }
 }
 
-#[derive(Debug)]
-struct Connection(BufReader<UnixStream>);
-
-impl Connection {
-    fn send(&mut self, message: &impl Serialize) -> io::Result<()> {
-        let mut line = serde_json::to_vec(message)?;
-        line.push(b'\n');
-        self.0.get_mut().write_all(&line)
-    }
-
-    fn receive<T: DeserializeOwned>(&mut self) -> io::Result<T> {
-        let mut line = Vec::new();
-        if self.0.read_until(b'\n', &mut line)? == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        Ok(serde_json::from_slice(&line)?)
-    }
+/// Like [`Viewed::claim`], but for a call to the [`LayerStore`].
+pub fn claim_store(mut stream: UnixStream) -> io::Result<LayerStore> {
+    stream.write_all(&[FOR_STORE])?;
+    stream.set_read_timeout(Some(STORE_ANSWER))?;
+    Ok(LayerStore(Connection(BufReader::new(stream))))
 }

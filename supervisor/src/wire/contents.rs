@@ -11,6 +11,13 @@ use serde::{Deserialize, Serialize};
 /// of such a name.
 const RESERVED: &[u8] = b".wh.";
 
+/// The only file of a placeholder layer, which waits for a container's files. The supervisor does not start in a root
+/// that has this file, and exits with [`EXIT_PLACEHOLDER`].
+pub const MARKER: &str = ".longshore-placeholder";
+
+/// The supervisor's exit code if its root has the [`MARKER`] (`EX_DATAERR`).
+pub const EXIT_PLACEHOLDER: u8 = 65;
+
 /// The maximum number of problematic files that are reported. A few examples help the user find the rest, and still fit
 /// into one frame and one log line.
 const FILES_MAX: usize = 5;
@@ -31,6 +38,9 @@ pub struct Contents {
     pub bytes: u64,
     /// How many bytes are free for the commit.
     pub free: Option<u64>,
+    /// Whether the root has the [`MARKER`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_marker: bool,
 }
 
 /// A file with large holes.
@@ -52,6 +62,7 @@ impl Contents {
 
     /// Records an entry of any type if its name is reserved. `path` is relative to the container's root.
     pub fn add_name(&mut self, path: &Path) {
+        self.has_marker |= path.strip_prefix(".").unwrap_or(path) == Path::new(MARKER);
         let reserved = path.file_name().is_some_and(|name| Self::is_reserved(name.as_bytes()));
         if reserved && self.reserved.len() < FILES_MAX {
             self.reserved.push(shown(path));

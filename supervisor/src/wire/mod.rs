@@ -37,7 +37,7 @@ use serde::{Deserialize, Serialize};
 pub use codec::{
     Decoded, Decoder, FRAME_BYTES_MAX, Message, OUTPUT_BYTES_MAX, WireError, encode, encode_inject_data, encode_output,
 };
-pub use contents::{Contents, SparseFile};
+pub use contents::{Contents, EXIT_PLACEHOLDER, MARKER, SparseFile};
 pub use guards::{Guards, Hit, KEY_BYTES, KEY_FILE, PROBE_FILES, PROXY_PORT, PROXY_SOCKET};
 pub use provided::{
     CacheMount, HOST_CA_FILE, OPERATOR_CA_FILE, PRIVATE_DIR, ROW_PATH, SUMMARY_PATH, Secret, VALUES_PATH,

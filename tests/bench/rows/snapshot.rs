@@ -1,6 +1,7 @@
 //! Measures how long a child waits for its parent's snapshot, and how that time grows with the parent's files.
 
 use longshore_tests::Fleet;
+use longshore_tests::engine::LOCAL;
 use serde_json::json;
 use uuid::Uuid;
 
@@ -74,7 +75,7 @@ impl<const CONTAINERD: bool> Row for Snapshot<CONTAINERD> {
         format!(
             "Both sides are timed from the parent's last instruction to the child's first, and have no network. \
              Longshore's parent step has `cache: true`, so that it needs a snapshot. Only Longshore flushes the \
-             snapshot to disk. After a small commit, its child continues in the parent's container. {} {}",
+             snapshot to disk. {} {}",
             packages::DESCRIPTION,
             self.engine
         )
@@ -104,7 +105,7 @@ impl<const CONTAINERD: bool> Snapshot<CONTAINERD> {
 
         let snapshot = client::last_attempt(&view.steps[0])?.snapshot.as_ref();
         let snapshot = snapshot.ok_or_else(|| Failure::new("the parent has no snapshot"))?;
-        self.testbed.docker_output(&["rmi", "--force", snapshot.as_str()]).await?;
+        self.testbed.docker_output(&["rmi", "--force", &format!("{snapshot}{LOCAL}")]).await?;
         Ok(gaps_ms(&[parent, child])?[0])
     }
 

@@ -69,7 +69,13 @@ impl Images for FakeEngine {
             let layers = diff_ids(&image.layers);
             let volumes: Map<_, _> = image.volumes.iter().map(|path| (path.clone(), json!({}))).collect();
             let config = json!({"config": {"Volumes": volumes}, "rootfs": {"type": "layers", "diff_ids": layers}});
-            Layered { digest: None, image: state.described(id), layers, config: config.to_string().into() }
+            Layered {
+                digest: None,
+                image: state.described(id),
+                layers,
+                config: config.to_string().into(),
+                exchanged_above: None,
+            }
         }))
     }
 

@@ -7,7 +7,9 @@ use bytes::Bytes;
 use longshore_engine::layers::{
     Digest, LayerPiece, LayerReader, Layered, Load, Present, RegistryAccess, Route, SnapshotInfo,
 };
-use longshore_engine::{Committed, ContainerName, EngineError, Layers, SnapshotChange, SnapshotWatch, Snapshots};
+use longshore_engine::{
+    Committed, ContainerName, EngineError, Layers, SnapshotChange, SnapshotForm, SnapshotWatch, Snapshots,
+};
 use longshore_protocol::SnapshotId;
 use serde_json::{Map, Value};
 use tokio::sync::mpsc;
@@ -24,6 +26,23 @@ impl Snapshots for FakeEngine {
             return Err(EngineError::Refused { operation: "commit", status: 400, reason });
         }
         state.commit(name, snapshot)
+    }
+
+    fn expect_snapshot(&self, _: &ContainerName) {}
+
+    /// Commits the container, and ends it as an exchange does.
+    async fn seal(
+        &self,
+        name: &ContainerName,
+        snapshot: &SnapshotId,
+        _: SnapshotForm,
+        _: &Path,
+    ) -> Result<Committed, EngineError> {
+        self.commit(name, snapshot).await.inspect(|_| self.kill(name))
+    }
+
+    fn make_ordinary(&self, _: &SnapshotId, _: &Path) -> impl Future<Output = Result<(), EngineError>> {
+        std::future::ready(Ok(()))
     }
 
     async fn snapshot_exists(&self, snapshot: &SnapshotId) -> Result<bool, EngineError> {
@@ -72,6 +91,10 @@ impl Layers for FakeEngine {
             layers.fill(Bytes::from_static(b"damaged"));
         }
         Ok(layers.into_iter().map(|layer| -> LayerReader { Box::new(Cursor::new(layer)) }).collect())
+    }
+
+    fn pack_layer(&self, _: &Layered, _: usize) -> impl Future<Output = Result<Option<LayerReader>, EngineError>> {
+        std::future::ready(Ok(None))
     }
 
     async fn layers_present(&self, layers: &[Digest], _: &[String], _: Route) -> Result<Present, EngineError> {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use longshore_engine::layers::Login;
 use longshore_engine::{
     Committed, ContainerName, EngineError, ExecMode, HostCache, ImageId, SNAPSHOT_CHANGES_MAX, SnapshotChange,
-    SnapshotWatch, WorkerSetup,
+    SnapshotWatch, SnapshotWay, WorkerSetup,
 };
 use longshore_protocol::process::{wall_ms, watch};
 use longshore_protocol::{SnapshotId, WorkerId};
@@ -132,7 +132,7 @@ impl EngineState {
         let bytes = files.bytes_beyond(&container.base.files);
         let image = container.base.child(files);
         self.add_image(snapshot.as_str().to_owned(), image);
-        Ok(Committed { bytes: Some(bytes), note: None })
+        Ok(Committed { bytes: Some(bytes), note: None, way: SnapshotWay::Ordinary })
     }
 
     pub(crate) fn touch(&mut self, snapshot: &str) {

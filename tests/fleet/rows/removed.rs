@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use longshore_core::view::RunOutcome;
 use longshore_protocol::RunId;
-use longshore_tests::engine::{docker, images};
+use longshore_tests::engine::{docker, image_of, images};
 use longshore_tests::fan_out::{BUSYBOX, FanOut, nothing_ran_twice, starts_by_worker};
 use longshore_tests::gate::GATE;
 use longshore_tests::proxy::{Direction, Fault};
@@ -187,7 +187,7 @@ fn remove_largest_blob(scenario: &Scenario) {
 }
 
 fn remove_image(engine: &str, image: &str) {
-    docker(engine, &["image", "rm", "--force", image]);
+    docker(engine, &["image", "rm", "--force", &image_of(engine, image)]);
 }
 
 /// Deletes an image's top layer directly from disk, so that the Docker Engine still lists the image.
@@ -196,7 +196,8 @@ fn remove_top_layer(engine: &str, image: &str) {
 }
 
 fn top_layer(engine: &str, image: &str) -> PathBuf {
-    let files = docker(engine, &["image", "inspect", "--format", "{{.GraphDriver.Data.UpperDir}}", image]);
+    let files =
+        docker(engine, &["image", "inspect", "--format", "{{.GraphDriver.Data.UpperDir}}", &image_of(engine, image)]);
     let layer = Path::new(&files).parent().filter(|layer| layer.starts_with(services::dir()));
     layer.expect("a layer of this suite's Engine").to_owned()
 }

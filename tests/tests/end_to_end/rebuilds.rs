@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use longshore_core::view::{RunOutcome, RunView, StepView};
 use longshore_protocol::{ExecutionId, Outcome};
-use longshore_tests::engine::{docker, images, try_docker};
+use longshore_tests::engine::{docker, image_of, images, try_docker};
 use longshore_tests::wait::poll;
 use longshore_tests::{Fleet, Run};
 
@@ -158,7 +158,7 @@ steps:
     run.until("the parent is committed", |view| step(view, "parent").outcome.is_some()).await;
     let engine = fleet.engine_of("one");
     let snapshot = run.step("parent").await.attempts[0].snapshot.clone().expect("a fork needs a commit");
-    assert!(try_docker(engine, &["image", "rm", "--force", snapshot.as_str()]).status.success());
+    assert!(try_docker(engine, &["image", "rm", "--force", &image_of(engine, snapshot.as_str())]).status.success());
     docker(engine, &["exec", &run.container("holds").await, "touch", "/go"]);
 
     let view = run.settles(RunOutcome::Passed).await;

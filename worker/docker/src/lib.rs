@@ -12,7 +12,7 @@
 //! 8. [`lifecycle`] creates and destroys the containers of steps with all of these, [`setup`] prepares the Engine for a
 //!    worker and saves its [`findings`], [`traces`] finds what workers have left here, and [`recovery`] removes what a
 //!    power cut may have damaged;
-//! 9. [`shells`] runs the commands of debug sessions;
+//! 9. [`exchange`] makes snapshots without copying files, and [`shells`] runs the commands of debug sessions;
 //! 10. [`engine`] implements the traits with them.
 
 mod api;
@@ -20,6 +20,7 @@ mod build;
 mod containers;
 mod direct;
 mod engine;
+mod exchange;
 mod findings;
 mod images;
 mod layers;
@@ -82,6 +83,12 @@ impl DockerEngine {
     /// workers' attempts are gone ([`Containers::destroy`]).
     pub async fn remove_dead(&self, is_dead: impl Fn(&WorkerId, bool) -> bool) -> Result<(), EngineError> {
         traces::remove_dead(&self.parts, is_dead).await
+    }
+
+    /// Tries whether snapshots can keep a container's upper directory. The error says why they are committed instead.
+    /// Call this after [`Host::begin`](longshore_engine::Host::begin).
+    pub async fn try_exchange(&self) -> Result<(), String> {
+        Box::pin(exchange::verdict(&self.parts)).await.map_err(|error| error.to_string())?.map(drop)
     }
 
     /// Returns the given workers that still have a container or a snapshot on this Engine.

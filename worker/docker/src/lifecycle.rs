@@ -8,15 +8,17 @@ use bollard::models::ImageInspect;
 use longshore_engine::{
     Cleaned, Commands as _, ContainerName, ContainerSpec, Created, EngineError, ErrorClass, ExecMode,
 };
+use longshore_protocol::SnapshotId;
 use longshore_protocol::job::Network;
 
 use super::api::errors::lacks_layer;
+use super::api::local_name;
 use super::parts::Parts;
 use super::supervised::volumes_of;
 use super::{containers, direct, recovery};
 
 pub(super) async fn create(parts: &Parts, spec: &ContainerSpec) -> Result<Created, EngineError> {
-    create_container(parts, spec).await.map_err(|error| {
+    create_from_current_image(parts, spec).await.map_err(|error| {
         if lacks_layer(&error) {
             EngineError::NoImage { reference: spec.image.clone(), reason: format!("a layer is missing: {error}") }
         } else {
@@ -25,18 +27,36 @@ pub(super) async fn create(parts: &Parts, spec: &ContainerSpec) -> Result<Create
     })
 }
 
-async fn create_container(parts: &Parts, spec: &ContainerSpec) -> Result<Created, EngineError> {
+async fn create_from_current_image(parts: &Parts, spec: &ContainerSpec) -> Result<Created, EngineError> {
     if spec.command.argv.is_empty() {
         return Err(EngineError::CannotStart { reason: "an empty command".to_owned(), exit: None });
     }
     let no_image = || EngineError::NoImage { reference: spec.image.clone(), reason: "it is not here".to_owned() };
-    let image = parts.api.inspect_image(&spec.image).await?.ok_or_else(no_image)?;
+    let local = local_name(&SnapshotId(spec.image.clone()));
+    loop {
+        let image = parts.api.inspect_image(&spec.image).await?.ok_or_else(no_image)?;
+        if !image.repo_tags.as_ref().is_some_and(|names| names.contains(&local)) {
+            return create_container(parts, spec, &image).await;
+        }
+        let created = create_container(parts, &ContainerSpec { image: local.clone(), ..spec.clone() }, &image).await;
+        // Look again if the snapshot has lost its local name meanwhile, because it may have become ordinary.
+        if parts.api.inspect_image(&local).await?.is_some() {
+            return created;
+        }
+        // The Engine does not keep an image for a container that it is just creating.
+        if created.is_ok() {
+            Box::pin(destroy(parts, &spec.name)).await?;
+        }
+    }
+}
+
+async fn create_container(parts: &Parts, spec: &ContainerSpec, image: &ImageInspect) -> Result<Created, EngineError> {
     Box::pin(recovery::caches::prepare(&parts.api, spec)).await?;
     loop {
         if parts.supervisors.exec_mode().await != ExecMode::Supervised {
             break direct::create(&parts.api, spec, image.config.as_ref(), &parts.proxies, &parts.ipv6).await?;
         }
-        match create_supervised(parts, spec, &image).await {
+        match create_supervised(parts, spec, image).await {
             Err(error) if parts.supervisors.doubt() => {
                 tracing::debug!(%error, "checking whether supervisors still work");
             }
@@ -93,13 +113,20 @@ async fn give_parents_of_mounts(parts: &Parts, spec: &ContainerSpec, user: &str)
 
 pub(super) async fn retire(parts: &Parts, container: &ContainerName) -> Result<(), EngineError> {
     shut_down(parts, container, containers::stop(&parts.api, container.as_str(), Duration::ZERO)).await?;
+    parts.snapshots.drop_placeholder(container.as_str()).await;
     parts.snapshots.hold(container, &parts.api.inspect(container.as_str()).await?.image.unwrap_or_default());
     Ok(())
+}
+
+/// Ends a container in which no command runs, and keeps its files.
+pub(super) async fn stop_idle(parts: &Parts, container: &ContainerName) -> Result<(), EngineError> {
+    shut_down(parts, container, containers::await_end(&parts.api, container.as_str())).await
 }
 
 pub(super) async fn destroy(parts: &Parts, container: &ContainerName) -> Result<(), EngineError> {
     shut_down(parts, container, containers::remove(&parts.api, container.as_str())).await?;
     parts.snapshots.release(container);
+    parts.snapshots.drop_placeholder(container.as_str()).await;
     // Delete the images of removed snapshots, in case this container was the last to use one. A failure is only logged,
     // because the container itself was removed successfully.
     if let Err(error) = parts.snapshots.remove_unused().await {
@@ -139,7 +166,8 @@ async fn end(parts: &Parts, container: &ContainerName) -> bool {
             tracing::debug!(%container, %error, "the command of a container that will be removed could not be ended");
         }
     }
-    let in_order = shares && matches!(supervisors.clean(container).await, Ok(Cleaned::Ready));
+    // Socket files do not matter to the namespace, so nobody searches for them.
+    let in_order = shares && matches!(supervisors.clean_listed(container, Some(Vec::new())).await, Ok(Cleaned::Ready));
     supervisors.end(container.as_str()).await;
     in_order
 }

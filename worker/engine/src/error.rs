@@ -60,6 +60,15 @@ pub enum EngineError {
         /// The container's name.
         name: String,
     },
+    /// The container has a placeholder's marker instead of its own files.
+    #[error(
+        "container {name} has the reserved file /{}, which means that its files were moved to a snapshot",
+        longshore_supervisor::wire::MARKER
+    )]
+    Exchanged {
+        /// The container's name.
+        name: String,
+    },
     /// The kernel killed a whole container because it ran out of memory. This happens under a non-default runtime.
     #[error("container {name} was killed for lack of memory")]
     OutOfMemory {
@@ -156,6 +165,7 @@ impl EngineError {
             | Self::DiskFull { .. }
             | Self::RateLimited { .. }
             | Self::Gone { .. }
+            | Self::Exchanged { .. }
             | Self::LayerLost { .. }
             | Self::OutOfMemory { .. }
             | Self::Exists { .. }

@@ -64,8 +64,10 @@ pub struct WorkerSetup {
     /// namespaces until it runs containers one after another.
     pub findings: Option<PathBuf>,
     /// Whether a helper container (the viewer) may read the Engine's layers for the worker, so that the worker can
-    /// [reset](crate::Reuse::reset) other containers.
+    /// [reset](crate::Reuse::reset) other containers and exchange their layers.
     pub uses_viewer: bool,
+    /// Whether snapshots may keep a container's upper directory, which takes writing into the Engine's directories.
+    pub exchanges: bool,
     /// The name of the runtime for step containers, if it is not the Engine's default. Containers under such a runtime
     /// always have a supervisor, share no network namespace, and are never reset.
     pub runtime: Option<String>,
@@ -84,6 +86,7 @@ impl WorkerSetup {
             ca_certificates: Vec::new(),
             findings: None,
             uses_viewer: false,
+            exchanges: true,
             runtime: None,
         }
     }

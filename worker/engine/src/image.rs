@@ -44,6 +44,33 @@ pub struct Committed {
     pub bytes: Option<u64>,
     /// A note for the step's log that explains why the snapshot is larger than expected.
     pub note: Option<String>,
+    /// How the snapshot was made.
+    pub way: SnapshotWay,
+}
+
+/// The kind of image that a snapshot must be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SnapshotForm {
+    /// The image may have exchanged layers, which only today's workers on this Engine can use.
+    Fastest,
+    /// Anybody can run, save and push the image, and its files are copies.
+    Ordinary,
+}
+
+/// How a snapshot was made, and why: the values of the label `way`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, strum::VariantNames)]
+#[strum(serialize_all = "snake_case")]
+pub enum SnapshotWay {
+    /// The container's upper directory became the layer.
+    Exchange,
+    /// The files were copied, because an ordinary or a flat image was needed, or the container had to keep them.
+    Ordinary,
+    /// The operator has chosen `--snapshots commit`.
+    CommitConfigured,
+    /// The trial of an exchange has failed on this Engine.
+    CommitUnsupported,
+    /// The exchange has failed for this container.
+    CommitAfterFailure,
 }
 
 /// The snapshots of an Engine, and their changes.

@@ -38,7 +38,10 @@ pub use self::device::{DeviceKind, parse_devices};
 pub use self::error::{EngineError, ErrorClass};
 pub use self::host::{EngineInfo, ExecMode, Host, WorkerSetup};
 pub use self::host_caches::{HostCache, HostCaches};
-pub use self::image::{Committed, Entrypoint, Image, ImageId, SNAPSHOT_CHANGES_MAX, SnapshotChange, SnapshotWatch};
+pub use self::image::{
+    Committed, Entrypoint, Image, ImageId, SNAPSHOT_CHANGES_MAX, SnapshotChange, SnapshotForm, SnapshotWatch,
+    SnapshotWay,
+};
 pub use self::images::Images;
 pub use self::layers::Layers;
 pub use self::reuse::{Cleaned, Reset, Reuse};
@@ -61,7 +64,7 @@ pub use self::snapshots::Snapshots;
 /// | [`Shells`] | debug sessions; their shells only without supervisors |
 ///
 /// Every method may run at the same time as any other. For one container the order is create → (inject* → start →
-/// stop*)+ → commit* → destroy, with a [`clean`](Reuse::clean) between two commands and commits only while no command
+/// stop*)+ → seal → destroy, with a [`clean`](Reuse::clean) between two commands and commits only while no command
 /// runs. After an error, nothing has changed except what the method's documentation says.
 ///
 /// Where supervisors work ([`ExecMode::Supervised`]), a container runs several commands, and they survive the worker

@@ -1,9 +1,11 @@
 //! Commits containers as snapshots, and lists and removes snapshots.
 
+use std::path::Path;
+
 use longshore_protocol::SnapshotId;
 
 use crate::layers::SnapshotInfo;
-use crate::{Committed, ContainerName, EngineError, SnapshotWatch};
+use crate::{Committed, ContainerName, EngineError, SnapshotForm, SnapshotWatch};
 
 /// Stores the files of steps as images.
 pub trait Snapshots {
@@ -20,6 +22,30 @@ pub trait Snapshots {
         container: &ContainerName,
         snapshot: &SnapshotId,
     ) -> impl Future<Output = Result<Committed, EngineError>> + Send;
+
+    /// Announces that a container will probably be [sealed](Self::seal), so that the Engine can prepare while the
+    /// command runs.
+    fn expect_snapshot(&self, container: &ContainerName);
+
+    /// Like [`commit`](Self::commit), but cleans the container first, and may take its files instead of copying them.
+    /// Afterwards the container can only be destroyed, or sealed again under the same name, also after a
+    /// restart of the worker. After an error, [`clean`](crate::Reuse::clean) shows whether it is still usable. `scratch` is
+    /// a directory for temporary files.
+    fn seal(
+        &self,
+        container: &ContainerName,
+        snapshot: &SnapshotId,
+        form: SnapshotForm,
+        scratch: &Path,
+    ) -> impl Future<Output = Result<Committed, EngineError>> + Send;
+
+    /// Replaces a snapshot that has exchanged layers with an [ordinary](SnapshotForm::Ordinary) copy. Does nothing for
+    /// any other snapshot, or a missing one.
+    fn make_ordinary(
+        &self,
+        snapshot: &SnapshotId,
+        scratch: &Path,
+    ) -> impl Future<Output = Result<(), EngineError>> + Send;
 
     /// Whether the Engine has a snapshot, even a damaged one.
     fn snapshot_exists(&self, snapshot: &SnapshotId) -> impl Future<Output = Result<bool, EngineError>> + Send;

@@ -81,7 +81,7 @@ pub(crate) enum Entry {
     Forgotten { claim: AttemptId },
     /// A container is kept (parked) for a child step. The attempt that ran in it may no longer have a record.
     Parked { parked: Box<ParkedContainer> },
-    /// A container that is kept for a child step was committed as this snapshot.
+    /// A container that is kept for a child step was committed as this snapshot. Only workers before 0.4.0 wrote this.
     Committed { claim: AttemptId, snapshot: SnapshotId },
     /// A container that was kept for a child step has been removed, or is about to be removed.
     Unparked { claim: AttemptId },
@@ -112,11 +112,14 @@ pub(crate) struct ParkedContainer {
     pub(crate) made_with: MadeWith,
     /// The work in the container that has not been committed.
     pub(crate) chain: Chain,
-    /// The snapshot with the same files, if the container was committed.
+    /// The snapshot with the same files. Only workers before 0.4.0 parked a container that they had committed.
     pub(crate) committed: Option<SnapshotId>,
     /// Whether a commit was begun and might still be running. If so, no child is allowed to continue in the container.
     #[serde(default)]
     pub(crate) committing: bool,
+    /// The job's [`may_exchange`](Job::may_exchange), for the snapshot that an eviction makes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) may_exchange: bool,
     /// When the container was parked, ms since the Unix epoch.
     pub(crate) since_ms: u64,
 }
@@ -366,6 +369,7 @@ pub(crate) mod tests {
             base: Base::Image { reference: "i".to_owned(), pinned: None },
             handover: Handover::Live,
             hands_over_failed: false,
+            may_exchange: true,
             needs: longshore_protocol::capabilities::Capabilities::NONE,
             images: longshore_protocol::pull::ImageRules::default(),
             dispatched_at_ms: 1,
@@ -386,9 +390,10 @@ pub(crate) mod tests {
             container: ContainerName::of(&fence),
             claim,
             made_with: MadeWith { tenant: "t".to_owned(), network: Network::None, shape: Shape::default() },
-            chain: Chain { ran_ms: 7, layer_bytes: Some(9), commit_took: None },
+            chain: Chain { ran_ms: 7 },
             committed: None,
             committing: false,
+            may_exchange: false,
             since_ms: 3,
         }
     }

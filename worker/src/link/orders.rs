@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
-use longshore_engine::{Engine, EngineError};
+use longshore_engine::{Engine, EngineError, SnapshotForm};
 use longshore_protocol::SnapshotId;
 use longshore_protocol::link::{Channel, Order, Reach, Socket};
 use longshore_supervisor::calls::{self, Cause, Failure, Reply};
@@ -69,7 +69,7 @@ async fn commit_files<E: Engine>(
     if !snapshot.owner().is_some_and(|owner| owner.eq_ignore_ascii_case(context.id.as_str())) {
         return Err(Cause::Invalid.because(format!("{snapshot} is not a valid name for a snapshot of this worker")));
     }
-    match commit::commit(context, &sandbox.container, snapshot, policy::Cause::Sandbox).await {
+    match commit::commit(context, &sandbox.container, snapshot, policy::Cause::Sandbox, SnapshotForm::Ordinary).await {
         Ok(committed) => Ok(Reply::Committed(committed.bytes.unwrap_or(0))),
         Err(error @ EngineError::DiskFull { .. }) => Err(Cause::NoSpace.because(error.to_string())),
         Err(error @ EngineError::ReservedNames { .. }) => Err(Cause::Invalid.because(error.to_string())),

@@ -43,9 +43,9 @@ pub(super) async fn adopt<E: Engine>(context: &Arc<Context<E>>, records: &Record
         }
         finished.push((result.clone(), context.attempts.adopt_finished(result, progress)));
     }
-    let parked = records.parked().map(|parked| adopt_parked(context, parked));
     let disk = Arc::clone(&context.disk);
     let has_rebooted = blocking(move || disk.has_host_rebooted()).await;
+    let parked = records.parked().map(|parked| adopt_parked(context, parked, has_rebooted));
     let unfinished = records.unfinished().map(|attempt| adopt_attempt(context, attempt, has_rebooted));
     let (_, unfinished) = tokio::join!(join_all(parked), join_all(unfinished));
     let disk = Arc::clone(&context.disk);

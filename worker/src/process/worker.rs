@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::token_watch;
 use super::{adopt, control, disk_watch, host_cache_watch, http, probe, snapshot_watch, sweep};
-use crate::config::Config;
+use crate::config::{Config, SnapshotMode};
 use crate::disk::records::Records;
 use crate::disk::{Disk, Identity};
 use crate::error::WorkerError;
@@ -267,7 +267,8 @@ async fn begin_engine<E: Engine>(context: &Context<E>) -> Result<(), WorkerError
         orphan: config.orphan,
         ca_certificates: config.ca_certificates.clone(),
         findings: config.findings.clone().filter(|_| config.runtime.is_none()),
-        uses_viewer: WorkerSetup::is_unprivileged() && config.runtime.is_none(),
+        uses_viewer: WorkerSetup::is_unprivileged(),
+        exchanges: config.snapshots == SnapshotMode::Auto,
         runtime: config.runtime.clone(),
     };
     Ok(context.retrying("begin", || context.engine.begin(duty.clone())).await?)

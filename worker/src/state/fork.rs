@@ -20,12 +20,20 @@ pub(crate) struct Fork {
     /// because the parent directories of its mounts belong to the user for whom it was created.
     pub(crate) user: Option<String>,
     pub(crate) made_with: MadeWith,
+    /// Rows share no container with other steps, whose containers may have exchanged layers.
+    pub(crate) of_rows: bool,
 }
 
 impl Fork {
     /// Identifies the group of sibling steps that can share a container with `job`, which starts from this snapshot of
     /// its parent.
     pub(crate) fn of_parent(parent: AttemptKey, snapshot: SnapshotId, job: &Job) -> Self {
-        Self { parent: Some(parent), snapshot, user: None, made_with: MadeWith::of(&job.tenant, &job.spec) }
+        Self {
+            parent: Some(parent),
+            snapshot,
+            user: None,
+            made_with: MadeWith::of(&job.tenant, &job.spec),
+            of_rows: job.spec.features.row.is_some(),
+        }
     }
 }

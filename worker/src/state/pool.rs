@@ -19,7 +19,6 @@ use tokio::time::Instant;
 
 use super::fork::Fork;
 use super::losses::Losses;
-use crate::chain::Chain;
 use crate::disk::log::{Durable, RecordLog};
 use crate::disk::records::{AttemptKey, Entry, ParkedContainer};
 use crate::metrics::PARKED;
@@ -30,9 +29,6 @@ use crate::policy::{Kind, Limit};
 pub(crate) struct Spare {
     pub(crate) fork: Fork,
     pub(crate) container: ContainerName,
-    /// The container's uncommitted work at the point to which it is reset, before any child of the parent step ran in
-    /// it.
-    pub(crate) chain: Chain,
     /// Whether a snapshot of this container would be identical to a snapshot of a new container.
     pub(crate) commits_exactly: bool,
     /// Whether a reset has had to recreate a directory. The command of a data set row could then tell this container
@@ -347,10 +343,15 @@ mod tests {
     }
 
     fn spare(step: &str) -> Spare {
-        let ParkedContainer { claim, made_with, chain, .. } = parked_of("parent");
-        let fork =
-            Fork { parent: Some(AttemptKey::of(&claim)), snapshot: SnapshotId("s".to_owned()), user: None, made_with };
-        Spare { fork, container: parked_of(step).container, chain, commits_exactly: true, recreated_directory: false }
+        let ParkedContainer { claim, made_with, .. } = parked_of("parent");
+        let fork = Fork {
+            parent: Some(AttemptKey::of(&claim)),
+            snapshot: SnapshotId("s".to_owned()),
+            user: None,
+            made_with,
+            of_rows: false,
+        };
+        Spare { fork, container: parked_of(step).container, commits_exactly: true, recreated_directory: false }
     }
 
     #[tokio::test(start_paused = true)]

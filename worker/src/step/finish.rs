@@ -59,8 +59,7 @@ pub(super) async fn finish<E: Engine>(context: &Arc<Context<E>>, mut task: Task,
     let fate = task.workspace.fate(context, &task.job, &end.outcome, end.snapshot.is_some(), end.may_still_run);
     let mut snapshot = end.snapshot.clone();
     let finished = finished(&task, end, output, fate == Fate::Park);
-    let release =
-        task.workspace.release(context, fate, &finished.result.outcome, task.attempt.claim.clone(), snapshot.clone());
+    let release = task.workspace.release(context, fate, &finished.result.outcome, task.attempt.claim.clone());
     let reported = report(context, &task.attempt, finished, release.parked()).await;
     drop(task.values_room);
     release.complete(context, reported).await;
@@ -100,6 +99,7 @@ fn finished(task: &Task, end: End, output: Offsets, parked: bool) -> Finished {
         outcome,
         cached,
         output,
+        may_be_exchanged: task.job.may_exchange && snapshot.as_ref().is_some_and(SnapshotId::is_cached),
         snapshot,
         snapshot_bytes,
         parked,

@@ -13,6 +13,7 @@ use super::features::{self, builds, inputs};
 use super::task::{End, Task, record_phase, unless_stopped};
 use super::{exclusive, image};
 use crate::disk::records::AttemptKey;
+use crate::policy;
 use crate::state::context::Context;
 use crate::state::fork::Fork;
 use crate::state::images::RunImages;
@@ -102,7 +103,7 @@ async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> 
                 Inherited::Container => {}
                 Inherited::Snapshot(fork) => {
                     create_container(context, task, fork.snapshot.to_string()).await?;
-                    task.workspace.join(context, &task.job, fork).await;
+                    task.workspace.join(context, &task.job, *fork).await;
                 }
                 Inherited::Lost => return Err(End::infra(InfraStage::Prepare, InfraCause::SnapshotLost)),
             }
@@ -165,11 +166,29 @@ async fn find_cached<E: Engine>(context: &Context<E>, task: &Task) -> Result<Opt
     }
     let Some(id) = task.cache_snapshot() else { return Ok(None) };
     let exists = context.retrying("snapshot_exists", || context.engine.snapshot_exists(&id)).await;
-    Ok(exists.map_err(End::unprepared)?.then_some(id))
+    if !exists.map_err(End::unprepared)? {
+        return Ok(None);
+    }
+    let copy = commit::ensure_form(context, &id, policy::snapshot_form(task.job.may_exchange));
+    match unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, copy).await? {
+        Err(EngineError::NoImage { .. }) => {
+            commit::remove_snapshot(context, &id).await;
+            Ok(None)
+        }
+        copied => copied.map(|()| Some(id)).map_err(End::unprepared),
+    }
 }
 
 async fn create_container<E: Engine>(context: &Context<E>, task: &mut Task, image: String) -> Result<(), End> {
     check_stop(&task.attempt.stop)?;
+    if SnapshotId::is_named_by(&image) {
+        let snapshot = SnapshotId(image.clone());
+        let copy = commit::ensure_form(context, &snapshot, policy::base_form(&task.job));
+        match unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, copy).await? {
+            Err(error @ EngineError::NoImage { .. }) => return Err(image_lost(context, task, image, error).await),
+            copied => copied.map_err(End::unprepared)?,
+        }
+    }
     if task.job.spec.features.entrypoint {
         task.entrypoint = match context.retrying("entrypoint", || context.engine.entrypoint(&image)).await {
             Ok(entrypoint) => entrypoint,
@@ -225,6 +244,9 @@ async fn image_lost<E: Engine>(context: &Context<E>, task: &mut Task, image: Str
 /// Copies the step's sources and inputs into its container. If the future is dropped halfway, the container has only
 /// some of the files, and is removed.
 async fn inject_files<E: Engine>(context: &Context<E>, task: &mut Task, staged: Option<Staged>) -> Result<(), End> {
+    if policy::expects_exchange(&task.job) {
+        context.engine.expect_snapshot(task.workspace.container());
+    }
     features::before_files(context, task, staged).await;
     let container = task.workspace.container();
     let job = &task.job;

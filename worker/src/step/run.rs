@@ -138,8 +138,7 @@ async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: Found
         },
         FoundState::Command { ran, running } => exec::resume(context, task, running, ran).await,
         FoundState::Result(CommandResult { outcome, exec_ms, usage, outputs, observed }) => {
-            // The worker's previous process might have begun a commit, so the container must not be reused.
-            task.workspace.doubt();
+            task.workspace.assume_sealed();
             task.outputs = outputs;
             task.observed = observed.map(|it| *it).unwrap_or_default();
             task.set_run_time(Duration::from_millis(exec_ms));

@@ -9,7 +9,7 @@ use longshore_protocol::dockerfile::{PlatformBase, on_this_platform};
 use longshore_protocol::transfer::{Fetch, Location, TransferEnd, TransferFault};
 use tokio::sync::mpsc;
 
-use super::manifest::{self, Descriptor, Manifest};
+use super::manifest::{self, Descriptor, Manifest, PackedLayer};
 use super::progress::{Progress, TransferError};
 use super::shared::Shared;
 use super::target::Target;
@@ -113,7 +113,7 @@ async fn fetch_once<E: Engine>(
     // snapshots.
     context.snapshots.add(snapshot);
     for (layer, blob) in layers[unpushed..].iter().zip(&blobs) {
-        shared.remember(layer, blob).await;
+        shared.remember(layer, PackedLayer { diff_id: layer.clone(), blob: blob.clone() }).await;
     }
     Ok(())
 }

@@ -34,6 +34,13 @@ impl Manifest {
     }
 }
 
+/// A layer as other hosts get it.
+#[derive(Clone, Debug)]
+pub(super) struct PackedLayer {
+    pub(super) diff_id: Digest,
+    pub(super) blob: Descriptor,
+}
+
 /// The OCI descriptor of a blob.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

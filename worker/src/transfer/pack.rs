@@ -17,7 +17,7 @@ use longshore_protocol::process::blocking;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
 
-use super::manifest::{Annotations, Descriptor, LAYER_TYPE};
+use super::manifest::{Annotations, Descriptor, LAYER_TYPE, PackedLayer};
 use super::progress::TransferError;
 use crate::remote::Upload;
 
@@ -37,23 +37,28 @@ const HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255];
 const LAST_BLOCK: [u8; 5] = [1, 0, 0, 0xff, 0xff];
 
 /// Compresses and hashes a layer's tar. Returns a future that does the work, and a stream of the bytes that the future
-/// produces while it is polled. Unless the tar has this diff id, the future fails with [`TransferError::Damaged`] and
-/// the stream ends with an error.
+/// produces while it is polled. If the tar lacks the `expected` diff id, the future fails with
+/// [`TransferError::Damaged`] and the stream ends with an error.
 pub(super) fn pack(
     tar: LayerReader,
-    diff_id: &Digest,
-) -> (impl Future<Output = Result<Descriptor, TransferError>> + Send, Upload) {
+    expected: Option<&Digest>,
+) -> (impl Future<Output = Result<PackedLayer, TransferError>> + Send, Upload) {
     let (out, pieces) = mpsc::channel(CHUNKS);
     let next = |mut pieces: mpsc::Receiver<Option<Bytes>>| async move {
         let piece = pieces.recv().await.ok_or_else(|| io::Error::other("the layer's data ended early"))?;
         Ok(piece.map(|piece| (piece, pieces)))
     };
     let output = Output { out, sha256: Sha256::new(), blake3: blake3::Hasher::new().into(), bytes: 0 };
-    (compress(tar, diff_id, output), stream::try_unfold(pieces, next).boxed())
+    (compress(tar, expected, output), stream::try_unfold(pieces, next).boxed())
 }
 
-async fn compress(tar: LayerReader, diff_id: &Digest, mut output: Output) -> Result<Descriptor, TransferError> {
-    let damaged = |reason: String| TransferError::Damaged(format!("layer {diff_id} is damaged: {reason}"));
+async fn compress(
+    tar: LayerReader,
+    expected: Option<&Digest>,
+    mut output: Output,
+) -> Result<PackedLayer, TransferError> {
+    let layer = expected.map_or_else(|| "an exchanged layer".to_owned(), |diff_id| format!("layer {diff_id}"));
+    let damaged = |reason: String| TransferError::Damaged(format!("{layer} is damaged: {reason}"));
     let mut input = Input { tar, sha256: Sha256::new(), crc: Crc::new(), bytes: 0 };
     let mut plain = Vec::<Vec<u8>>::new();
     let mut packed = vec![HEADER.to_vec()];
@@ -69,14 +74,15 @@ async fn compress(tar: LayerReader, diff_id: &Digest, mut output: Output) -> Res
         }
     }
     let found = Digest::finish(input.sha256);
-    if found != *diff_id {
+    if expected.is_some_and(|expected| found != *expected) {
         return Err(damaged(format!("its bytes have the digest {found}")));
     }
     packed.push([&LAST_BLOCK[..], &input.crc.sum().to_le_bytes(), &input.bytes.to_le_bytes()[..4]].concat());
     let Output { out, sha256, blake3, bytes: size } = output.send(packed).await;
     let _ = out.send(None).await;
     let annotations = Annotations { blake3: BlobHash::finish(&blake3), unpacked: input.bytes };
-    Ok(Descriptor { media_type: LAYER_TYPE.to_owned(), digest: Digest::finish(sha256), size, annotations })
+    let blob = Descriptor { media_type: LAYER_TYPE.to_owned(), digest: Digest::finish(sha256), size, annotations };
+    Ok(PackedLayer { diff_id: found, blob })
 }
 
 struct Input {
@@ -166,7 +172,7 @@ mod tests {
         for (len, size_max) in [(0, 30), (1, 30), (CHUNK_BYTES, CHUNK_BYTES + 200), (mixed.len(), 6 * CHUNK_BYTES)] {
             let tar = &mixed[..len];
             let (blob, bytes) = packed(tar, &Digest::of(tar)).await;
-            let blob = blob.unwrap();
+            let blob = blob.unwrap().blob;
             let bytes = bytes.unwrap().concat();
             assert!(bytes.len() <= size_max, "{len}: {blob:?}");
             assert_eq!((blob.size, blob.digest), (bytes.len() as u64, Digest::of(&bytes)));
@@ -182,8 +188,8 @@ mod tests {
         assert!(matches!(result, (Err(TransferError::Damaged(_)), Err(_))), "{result:?}");
     }
 
-    async fn packed(tar: &[u8], diff_id: &Digest) -> (Result<Descriptor, TransferError>, io::Result<Vec<Bytes>>) {
-        let (packing, bytes) = pack(Box::new(io::Cursor::new(tar.to_vec())), diff_id);
+    async fn packed(tar: &[u8], diff_id: &Digest) -> (Result<PackedLayer, TransferError>, io::Result<Vec<Bytes>>) {
+        let (packing, bytes) = pack(Box::new(io::Cursor::new(tar.to_vec())), Some(diff_id));
         tokio::join!(packing, bytes.try_collect())
     }
 }

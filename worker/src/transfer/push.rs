@@ -1,12 +1,14 @@
 //! Stores a snapshot where other hosts can fetch it. The manifest goes last, so it never names a blob that is missing.
 
+use std::ops::Range;
+
 use longshore_engine::layers::{Digest, Layered, Route};
 use longshore_engine::{Engine, EngineError};
 use longshore_protocol::SnapshotId;
 use longshore_protocol::transfer::{Location, Push, TransferEnd, TransferFault};
 use tokio::time::Instant;
 
-use super::manifest::{CONFIG_TYPE, Descriptor, Manifest};
+use super::manifest::{CONFIG_TYPE, Descriptor, Manifest, PackedLayer};
 use super::progress::{Progress, TransferError};
 use super::shared::{PushedManifest, Shared};
 use super::target::Target;
@@ -38,7 +40,8 @@ pub(super) async fn push<E: Engine>(shared: &Shared<E>, order: &Push, progress: 
     };
     let fault = match error {
         TransferError::Fault(fault, _) => fault,
-        TransferError::Damaged(_) | TransferError::Engine(EngineError::Refused { status: 404, .. }) => {
+        TransferError::Damaged(_)
+        | TransferError::Engine(EngineError::Refused { status: 404, .. } | EngineError::NoImage { .. }) => {
             TransferFault::NotHere
         }
         TransferError::Engine(_) | TransferError::Remote(_) | TransferError::Disk(_) => TransferFault::CannotPush,
@@ -54,6 +57,9 @@ async fn push_once<E: Engine>(
 ) -> Result<Location, TransferError> {
     let context = &shared.context;
     let snapshot = &order.snapshot;
+    if route == Route::Slow {
+        context.engine.make_ordinary(snapshot, context.disk.dir()).await?;
+    }
     let base = context.engine.find_image(&order.base).await?;
     let stand_in = || base.clone().filter(|base| SnapshotId::of_image(base.image.hash) == *snapshot);
     let Some(image) = context.engine.find_image(snapshot.as_str()).await?.or_else(stand_in) else {
@@ -64,31 +70,46 @@ async fn push_once<E: Engine>(
         None => Target::Store(&context.blobs.store),
     };
     let whole = order.whole || snapshot.is_image() || shared.address.is_some();
-    let first = base.filter(|_| !whole).map_or(0, |base| Digest::shared(&base.layers, &image.layers));
-    let layers = push_layers(shared, &target, &image, first, route, progress).await?;
-    let config = Descriptor::of(CONFIG_TYPE, &image.config);
-    target.put(&config, &Content::Memory(image.config), progress).await?;
+    let first = base.as_ref().filter(|_| !whole).map_or(0, |base| Digest::shared(&base.layers, &image.layers));
+    // The Engine has the tars of an ordinary image's layers. All layers above those are packed from their directories.
+    let ordinary = match &image.exchanged_above {
+        Some(below) => context.engine.find_image(&below.id.0).await?.or(base),
+        None => Some(image.clone()),
+    };
+    let mut packed = Vec::new();
+    if let Some(ordinary) = ordinary {
+        let layers = first..Digest::shared(&ordinary.layers, &image.layers);
+        packed = push_layers(shared, &target, &ordinary, layers, route, progress).await?;
+    }
+    for index in first + packed.len()..image.layers.len() {
+        packed.push(Box::pin(push_directory(shared, &target, &image, index, progress)).await?);
+    }
+    let (diff_ids, layers): (Vec<_>, Vec<_>) = packed.into_iter().map(|layer| (layer.diff_id, layer.blob)).unzip();
+    let json = image.config_with(&[&image.layers[..first], &diff_ids].concat());
+    let config = Descriptor::of(CONFIG_TYPE, &json);
+    target.put(&config, &Content::Memory(json), progress).await?;
     push_manifest(shared, &target, snapshot, Manifest { config, layers }, progress).await
 }
 
-/// Uploads an image's layers from index `first` on, and returns the descriptors of their blobs.
+/// Uploads some layers of an ordinary image.
 async fn push_layers<E: Engine>(
     shared: &Shared<E>,
     target: &Target<'_>,
     image: &Layered,
-    first: usize,
+    layers: Range<usize>,
     route: Route,
     progress: &mut Progress,
-) -> Result<Vec<Descriptor>, TransferError> {
+) -> Result<Vec<PackedLayer>, TransferError> {
     let scratch = shared.context.disk.dir();
-    let mut blobs = Vec::new();
+    let mut pushed = Vec::new();
     let mut readers = None;
-    for (index, layer) in image.layers.iter().enumerate().skip(first) {
+    for index in layers {
+        let layer = &image.layers[index];
         let _layer = shared.pushing.lock(vec![layer.clone()]).await;
-        if let Some(blob) = shared.blob_of(layer).await
-            && target.has(&blob).await?
+        if let Some(known) = shared.blob_of(layer).await.filter(|known| known.diff_id == *layer)
+            && target.has(&known.blob).await?
         {
-            blobs.push(blob);
+            pushed.push(known);
             continue;
         }
         // Open the readers only when they are needed, because opening them may export the whole image.
@@ -100,11 +121,36 @@ async fn push_layers<E: Engine>(
         };
         let tar = readers.find_map(|(at, tar)| (at == index).then_some(tar));
         let tar = tar.ok_or_else(|| TransferError::Damaged(format!("the Engine did not export layer {layer}")))?;
-        let blob = upload(target, tar, layer, scratch, progress).await?;
-        shared.remember(layer, &blob).await;
-        blobs.push(blob);
+        let packed = upload(target, tar, Some(layer), scratch, progress).await?;
+        shared.remember(layer, packed.clone()).await;
+        pushed.push(packed);
     }
-    Ok(blobs)
+    Ok(pushed)
+}
+
+/// Uploads one layer of an image that has exchanged layers, as an ordinary layer.
+async fn push_directory<E: Engine>(
+    shared: &Shared<E>,
+    target: &Target<'_>,
+    image: &Layered,
+    index: usize,
+    progress: &mut Progress,
+) -> Result<PackedLayer, TransferError> {
+    let engine = &shared.context.engine;
+    let layer = &image.layers[index];
+    let _layer = shared.pushing.lock(vec![layer.clone()]).await;
+    if let Some(known) = shared.blob_of(layer).await
+        && target.has(&known.blob).await?
+    {
+        return Ok(known);
+    }
+    let unpackable = || TransferError::Damaged(format!("layer {layer} cannot be packed from its directory"));
+    let tar = engine.pack_layer(image, index).await?.ok_or_else(unpackable)?;
+    let packed = upload(target, tar, None, shared.context.disk.dir(), progress).await?;
+    // The Engine forgets an image before it deletes its files, so this proves that the tar lacks none.
+    engine.find_image(&image.image.id.0).await?.ok_or_else(unpackable)?;
+    shared.remember(layer, packed.clone()).await;
+    Ok(packed)
 }
 
 async fn push_manifest<E: Engine>(

@@ -12,7 +12,7 @@ use longshore_protocol::SnapshotId;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use super::manifest::Descriptor;
+use super::manifest::PackedLayer;
 use crate::remote::RemoteError;
 use crate::remote::registry::{Address, Registry};
 use crate::state::context::Context;
@@ -47,8 +47,8 @@ pub(super) struct Shared<E> {
     pub(super) fetching: Locks<Digest>,
     /// The manifests of ephemeral (uncached) snapshots that the worker has pushed to the registry since it started.
     pub(super) manifests: Mutex<BTreeMap<SnapshotId, PushedManifest>>,
-    /// The blobs of the layers that were pushed or fetched, by diff id, oldest first.
-    packed: Mutex<IndexMap<Digest, Descriptor>>,
+    /// The blobs of the layers that were pushed or fetched, by their diff id on this Engine, oldest first.
+    packed: Mutex<IndexMap<Digest, PackedLayer>>,
     client: Mutex<Option<(Instant, Arc<Registry>)>>,
     /// The base images whose pull has failed, and when.
     not_pulled: Mutex<BTreeMap<String, Instant>>,
@@ -70,13 +70,13 @@ impl<E: Engine> Shared<E> {
         }
     }
 
-    pub(super) async fn blob_of(&self, layer: &Digest) -> Option<Descriptor> {
+    pub(super) async fn blob_of(&self, layer: &Digest) -> Option<PackedLayer> {
         self.packed.lock().await.get(layer).cloned()
     }
 
-    pub(super) async fn remember(&self, layer: &Digest, blob: &Descriptor) {
+    pub(super) async fn remember(&self, layer: &Digest, as_sent: PackedLayer) {
         let mut packed = self.packed.lock().await;
-        packed.insert(layer.clone(), blob.clone());
+        packed.insert(layer.clone(), as_sent);
         if packed.len() > PACKED_MAX {
             packed.shift_remove_index(0);
         }

@@ -11,7 +11,7 @@ use longshore_engine::layers::{Digest, LayerReader};
 use longshore_engine::scratch::Section;
 use longshore_protocol::process::blocking;
 
-use super::manifest::Descriptor;
+use super::manifest::PackedLayer;
 use super::pack::pack;
 use super::progress::{Progress, TransferError};
 use super::target::Target;
@@ -30,12 +30,12 @@ enum Packed {
 pub(super) async fn upload(
     target: &Target<'_>,
     tar: LayerReader,
-    diff_id: &Digest,
+    expected: Option<&Digest>,
     scratch: &Path,
     progress: &mut Progress,
-) -> Result<Descriptor, TransferError> {
-    let (packing, bytes) = pack(tar, diff_id);
-    let (blob, packed) = tokio::try_join!(packing, send_or_buffer(target, bytes, scratch))?;
+) -> Result<PackedLayer, TransferError> {
+    let (packing, bytes) = pack(tar, expected);
+    let (PackedLayer { diff_id, blob }, packed) = tokio::try_join!(packing, send_or_buffer(target, bytes, scratch))?;
     let is_moved = match packed {
         Packed::Buffered(content) => target.put(&blob, &content, progress).await?,
         Packed::Sent if target.has(&blob).await? => true,
@@ -46,7 +46,7 @@ pub(super) async fn upload(
     if is_moved {
         progress.moved(blob.annotations.unpacked);
     }
-    Ok(blob)
+    Ok(PackedLayer { diff_id, blob })
 }
 
 async fn send_or_buffer(target: &Target<'_>, mut bytes: Upload, scratch: &Path) -> Result<Packed, TransferError> {

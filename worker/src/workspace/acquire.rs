@@ -10,7 +10,7 @@ use longshore_protocol::job::Job;
 use longshore_protocol::reuse::ContainerUse;
 use longshore_protocol::{Fence, SnapshotId};
 
-use super::evict::{commit_parked, evict_parked, unpark};
+use super::evict::{evict_parked, unpark};
 use super::{Workspace, container};
 use crate::disk::records::{AttemptKey, ParkedContainer};
 use crate::metrics::{COMMITS_AVOIDED, PARENTS};
@@ -27,7 +27,7 @@ pub(crate) enum Inherited {
     Container,
     /// The parent's files are in a snapshot on the Engine, which the `Fork` names. The caller must
     /// [`create`](Workspace::create) a container from that snapshot.
-    Snapshot(Fork),
+    Snapshot(Box<Fork>),
     Lost,
 }
 
@@ -53,10 +53,7 @@ impl Workspace {
         let committed = match take_parked(context, child, job, key).await? {
             Taken::Container(parked, next) => {
                 self.continue_in(&parked);
-                if let Some(id) = parked.committed {
-                    context.pool.losses.extend(next.map(|next| next.lost(ContainerUse::FilesKept)));
-                    self.set_baseline(context, job, fork_of(id)).await;
-                } else if let Some(next) = next {
+                if let Some(next) = next {
                     // Keep the container reusable, so that it can go to another data set row after the last step of
                     // this row.
                     self.pass_on(context, job, *next);
@@ -81,7 +78,7 @@ impl Workspace {
                 return found("spare", Inherited::Container);
             }
             if context.retrying("snapshot_exists", || context.engine.snapshot_exists(&id)).await? {
-                return found("snapshot", Inherited::Snapshot(fork));
+                return found("snapshot", Inherited::Snapshot(Box::new(fork)));
             }
             context.snapshots.remove(&id);
         }
@@ -171,16 +168,10 @@ async fn take_parked<E: Engine>(
     if let Some(because) = misfit(context, job, parked).await? {
         return Ok(Taken::without_container(evict_parked(context, &mut locked, Cause::Unfit, Some(because)).await));
     }
-    if parked.committed.is_none() && context.attempts.waiting_for(parent) > 1 {
+    if context.attempts.waiting_for(parent) > 1 {
         // The coordinator expected one child, but two are waiting here, for example because a job was dispatched again.
-        // The second child needs a snapshot.
-        if let Err(because) = commit_parked(context, parked, Cause::Shared).await {
-            return Ok(Taken::without_container(
-                evict_parked(context, &mut locked, Cause::Shared, Some(because)).await,
-            ));
-        }
+        return Ok(Taken::without_container(evict_parked(context, &mut locked, Cause::Shared, None).await));
     }
-    let avoided_commit = parked.committed.is_none();
     let parked = parked.clone();
     // From here on the container no longer counts as a copy of the parent's files, even if what follows fails.
     locked.take();
@@ -192,9 +183,7 @@ async fn take_parked<E: Engine>(
         unpark(context, &locked.row, &parked).await;
         return Err(error.into());
     }
-    if avoided_commit {
-        metrics::counter!(COMMITS_AVOIDED).increment(1);
-    }
+    metrics::counter!(COMMITS_AVOIDED).increment(1);
     Ok(Taken::Container(parked, locked.row.next.clone().map(Box::new)))
 }
 

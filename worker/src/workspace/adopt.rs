@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use longshore_engine::{Adopted, Engine};
+use longshore_engine::{Adopted, Engine, EngineError};
 use longshore_protocol::output::Offsets;
 
 use super::{container, evict, release};
@@ -15,16 +15,15 @@ use crate::state::pool::Waiting;
 
 /// After a restart, takes over a container that was kept for a child step, if the container is still usable. Any
 /// cleaning or removal happens after the worker's `hello` event, and the child step waits until it is done.
-pub(crate) async fn adopt_parked<E: Engine>(context: &Arc<Context<E>>, parked: &ParkedContainer) {
+pub(crate) async fn adopt_parked<E: Engine>(context: &Arc<Context<E>>, parked: &ParkedContainer, has_rebooted: bool) {
     let container = &parked.container;
     context.containers.add(container);
     let own = context.fence(&parked.claim).to_string();
     let answer = context.retrying("adopt", || context.engine.adopt(container, Offsets::default())).await;
     let park = || context.pool.add(Waiting::Parked(Box::new(parked.clone())));
     let what = match answer {
-        // P19: a commit from before the restart may still be running. So the container is committed again, and no child
-        // may continue in it.
-        Ok(Adopted::Idle | Adopted::Command { .. }) if parked.committing => {
+        // P19: no child continues in a container whose snapshot was begun. An exchange may already have stopped it.
+        Ok(_) | Err(EngineError::Gone { .. }) if parked.committed.is_some() || parked.committing && !has_rebooted => {
             let evicting = Arc::clone(context);
             let mut lock = park();
             let because = Some("a commit of it was running when the worker was restarted".to_owned());

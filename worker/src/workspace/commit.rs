@@ -1,61 +1,26 @@
 //! Turns the files of a container into a snapshot, and removes snapshots.
 
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
-
-use longshore_engine::{Cleaned, ContainerName, Engine, EngineError};
+use longshore_engine::{Cleaned, Committed, ContainerName, Engine, EngineError, SnapshotForm};
 use longshore_protocol::SnapshotId;
 use longshore_protocol::reuse::ContainerUse;
 use tokio::time::Instant;
 
-use super::{Condition, Workspace};
-use crate::metrics::COMMITS;
-use crate::policy::Cause;
+use super::Workspace;
+use crate::metrics::{COMMITS, SNAPSHOTS};
+use crate::policy::{Cause, snapshot_form};
 use crate::state::context::Context;
 
-/// A successful commit.
-pub(crate) struct Committed {
-    pub(crate) bytes: Option<u64>,
-    /// The commit's duration, excluding earlier tries and time spent in the queue.
-    pub(super) took: Duration,
-    /// A note for the step's log.
-    pub(crate) note: Option<String>,
-    /// Whether an earlier try got no response and might still be running. If so, no step is allowed to continue in the
-    /// container.
-    pub(super) in_doubt: bool,
-}
-
 impl Workspace {
-    /// Cleans and commits the container. P16: call only after the command's output and result are on disk, because
-    /// cleaning makes the supervisor discard them.
+    /// Turns the container into a snapshot. P16: call only after the command's output and result are on disk, because
+    /// the supervisor discards them.
     pub(crate) async fn commit<E: Engine>(
         &mut self,
         context: &Context<E>,
         id: &SnapshotId,
         cause: Cause,
     ) -> Result<Committed, EngineError> {
-        // Never reset this container for a sibling, because the commit might still be running when the reset begins.
         self.lose(ContainerUse::FilesKept);
-        if self.supervised {
-            self.clean(context).await;
-        }
-        let committed = commit(context, &self.container, id, cause).await?;
-        self.chain.record_commit(committed.bytes, committed.took);
-        if committed.in_doubt {
-            self.doubt();
-        }
-        Ok(committed)
-    }
-
-    /// Cleans the container before a commit. An Engine's commit ignores sockets: if a step replaced a file by a socket,
-    /// the old file would be in the snapshot. Cleaning deletes the socket. A child step then sees neither the socket
-    /// nor the old file, whether it reuses the container or starts from the snapshot.
-    async fn clean<E: Engine>(&mut self, context: &Context<E>) {
-        match clean(context, &self.container).await {
-            Ok(()) if self.condition == Condition::Used => self.condition = Condition::Clean,
-            Ok(()) => {}
-            Err(_) => self.condition = Condition::Spent,
-        }
+        commit(context, &self.container, id, cause, snapshot_form(self.may_exchange)).await
     }
 }
 
@@ -73,21 +38,21 @@ pub(super) async fn clean<E: Engine>(context: &Context<E>, container: &Container
     Err(because)
 }
 
-/// Commits a container in which no command runs, or a sandbox whose processes are paused (promise 6).
+/// Makes a snapshot of a container in which no command runs, which ends the container. Only a sandbox, whose processes
+/// must be paused, lives on (promise 6).
 pub(crate) async fn commit<E: Engine>(
     context: &Context<E>,
     container: &ContainerName,
     id: &SnapshotId,
     cause: Cause,
+    form: SnapshotForm,
 ) -> Result<Committed, EngineError> {
-    let tries = AtomicU32::new(0);
     let call = || async {
-        tries.fetch_add(1, Ordering::Relaxed);
         let _permit = context.call_limits.commit.acquire().await;
         let began = Instant::now();
         let committed = match cause {
             Cause::Sandbox => Box::pin(context.engine.commit_held(container, id)).await,
-            _ => context.engine.commit(container, id).await,
+            _ => context.engine.seal(container, id, form, context.disk.dir()).await,
         };
         committed.map(|committed| (committed, began.elapsed()))
     };
@@ -95,10 +60,25 @@ pub(crate) async fn commit<E: Engine>(
     crate::metrics::committed(took, committed.bytes);
     context.costs().add_commit(took);
     metrics::counter!(COMMITS, "cause" => cause.word()).increment(1);
-    tracing::debug!(snapshot = %id, bytes = committed.bytes, cause = cause.word(), "committed");
+    let way: &str = committed.way.into();
+    metrics::counter!(SNAPSHOTS, "way" => way).increment(1);
+    tracing::debug!(snapshot = %id, bytes = committed.bytes, way, cause = cause.word(), "committed");
     context.snapshots.add(id);
-    let in_doubt = tries.load(Ordering::Relaxed) > 1;
-    Ok(Committed { bytes: committed.bytes, took, note: committed.note, in_doubt })
+    Ok(committed)
+}
+
+/// Makes sure that a snapshot has a form, if the Engine has the snapshot.
+pub(crate) async fn ensure_form<E: Engine>(
+    context: &Context<E>,
+    id: &SnapshotId,
+    form: SnapshotForm,
+) -> Result<(), EngineError> {
+    match form {
+        SnapshotForm::Fastest => Ok(()),
+        SnapshotForm::Ordinary => {
+            context.retrying("commit", || context.engine.make_ordinary(id, context.disk.dir())).await
+        }
+    }
 }
 
 /// Removes a snapshot that nobody needs, and the idle containers that were created from it. If that fails, heartbeats

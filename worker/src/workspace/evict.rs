@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::{commit, container};
 use crate::disk::records::{AttemptKey, Entry, ParkedContainer};
-use crate::policy::{Cause, Kind};
+use crate::policy::{Cause, Kind, snapshot_form};
 use crate::state::context::Context;
 use crate::state::pool::{Locked, Row, Waiting, WaitsFor};
 
@@ -68,8 +68,8 @@ pub(crate) async fn evict_all<E: Engine>(context: &Context<E>, time: Duration) {
         Waiting::Parked(parked) => Reverse(parked.chain.ran_ms),
         Waiting::Spare(_) | Waiting::Retired(..) | Waiting::Gone { .. } => Reverse(0),
     });
-    let evictions = all.into_iter().map(|mut locked| async move {
-        if let Waiting::Parked(parked) = &mut *locked.container
+    let evictions = all.into_iter().map(|locked| async move {
+        if let Waiting::Parked(parked) = &*locked.container
             && !time.is_zero()
             && timeout_at(deadline, commit_parked(context, parked, Cause::Leaving)).await.is_err()
         {
@@ -111,57 +111,45 @@ pub(super) async fn evict_parked<E: Engine>(
     cause: Cause,
     because: Option<String>,
 ) -> Result<SnapshotId, Option<String>> {
-    let mut parked = match locked.take() {
+    let parked = match locked.take() {
         Waiting::Parked(parked) => parked,
         other => {
             *locked.container = other;
             return Err(because);
         }
     };
-    let committed = commit_parked(context, &mut parked, cause).await;
+    let committed = commit_parked(context, &parked, cause).await;
     unpark(context, &locked.row, &parked).await;
-    let because = match (committed, because) {
-        (Err(why), Some(because)) if parked.committed.is_none() && because != why => Some(format!("{because}; {why}")),
-        (Err(why), None) if parked.committed.is_none() => Some(why),
+    let because = match (&committed, because) {
+        (Err(why), Some(because)) if because != *why => Some(format!("{because}; {why}")),
+        (Err(why), None) => Some(why.clone()),
         (_, because) => because,
     };
     *locked.container = Waiting::Gone { because: because.clone() };
-    parked.committed.ok_or(because)
+    committed.map_err(|_| because)
 }
 
-/// Commits a container that was kept for a child step, unless it is already committed. The snapshot gets the name that
-/// child steps look for. After an error no child is allowed to continue in the container, because a commit might still
-/// be running.
-pub(super) async fn commit_parked<E: Engine>(
+/// Commits a container that was kept for a child step, under the name that child steps look for. The caller removes
+/// the container. After an error its files are lost, and the parent is rebuilt (P20).
+async fn commit_parked<E: Engine>(
     context: &Context<E>,
-    parked: &mut ParkedContainer,
+    parked: &ParkedContainer,
     cause: Cause,
-) -> Result<(), String> {
-    if parked.committed.is_some() {
-        return Ok(());
+) -> Result<SnapshotId, String> {
+    if let Some(id) = &parked.committed {
+        return Ok(id.clone());
     }
-    let claim = || parked.claim.clone();
     let id = SnapshotId::ephemeral(&context.fence(&parked.claim));
-    if let Err(error) = context.pool.begin_commit(claim()).await {
-        tracing::error!(%error, "cannot record the commit of a parked container, which is not committed");
-        return Ok(());
-    }
-    match commit::commit(context, &parked.container, &id, cause).await {
-        Ok(committed) => {
-            if !committed.in_doubt {
-                context.pool.append(Entry::Committed { claim: claim(), snapshot: id.clone() }).await;
-            }
-            parked.chain.record_commit(committed.bytes, committed.took);
-            parked.committed = Some(id);
-            if committed.in_doubt { Err("a commit of it may still be running".to_owned()) } else { Ok(()) }
+    let committed = match context.pool.begin_commit(parked.claim.clone()).await {
+        Ok(()) => {
+            let committed =
+                commit::commit(context, &parked.container, &id, cause, snapshot_form(parked.may_exchange)).await;
+            committed.map(|_| id).map_err(|error| error.to_string())
         }
-        Err(error) => {
-            // Give up the container's files. The step's children report the files as lost, and the parent is rebuilt
-            // (P20).
-            tracing::warn!(container = %parked.container, %error, "cannot commit a parked container");
-            Err(error.to_string())
-        }
-    }
+        Err(error) => Err(format!("the worker's disk: {error}")),
+    };
+    committed
+        .inspect_err(|error| tracing::warn!(container = %parked.container, error, "cannot commit a parked container"))
 }
 
 /// Removes a container without a commit.

@@ -3,8 +3,8 @@
 //! ```text
 //!   image or snapshot ── create ──┐                  ┌─ Park ───▶ parked ── evict: commit ──┐
 //!   parked ─── a child takes it ──┼─▶ in use ─▶ fate ┼─ Reset ──▶ spare ─── idle ───────────┤
-//!   spare ── a sibling takes it ──┘      │        ▲  ├─ Retire ─▶ retired ─ expired ────────┼─▶ removed
-//!                                        └ commit ┘  └─ Remove ─────────────────────────────┘
+//!   spare ── a sibling takes it ──┘      │           ├─ Retire ─▶ retired ─ expired ────────┼─▶ removed
+//!                                        └─ commit ──┴─ Remove ─────────────────────────────┘
 //! ```
 //!
 //! [`policy`] decides what happens to a container. [`acquire`], [`siblings`], [`commit`] and [`release`] apply those
@@ -40,7 +40,10 @@ pub(crate) struct Workspace {
     container: ContainerName,
     made_with: MadeWith,
     supervised: bool,
-    condition: Condition,
+    /// Whether the worker's previous process may have begun to seal the container.
+    may_be_sealed: bool,
+    /// Whether its snapshot may have exchanged layers.
+    may_exchange: bool,
     /// The work in the container that has not been committed.
     chain: Chain,
     /// Whether the container was reused, or else why a new one was needed. It is set once the workspace has a
@@ -48,18 +51,6 @@ pub(crate) struct Workspace {
     origin: Option<ContainerUse>,
     /// Whether the next sibling can reuse the container. `None` if this step does not share containers with siblings.
     next: Option<Next>,
-}
-
-/// Whether another command can run in the container after the step's command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Condition {
-    /// Another command can run once the container has been cleaned.
-    Used,
-    /// Another command can run immediately.
-    Clean,
-    /// No other command can run, because cleaning failed or a commit that got no response may still be running (P19).
-    /// The container can still be committed.
-    Spent,
 }
 
 impl Workspace {
@@ -70,7 +61,8 @@ impl Workspace {
             container: Self::container_of(fence, taken),
             made_with: MadeWith::of(&job.tenant, &job.spec),
             supervised,
-            condition: Condition::Used,
+            may_be_sealed: false,
+            may_exchange: job.may_exchange,
             chain: taken.map(|taken| taken.chain).unwrap_or_default(),
             origin: taken.map(|_| ContainerUse::Reused),
             next: None,
@@ -102,10 +94,9 @@ impl Workspace {
         self.chain.add_run(ms);
     }
 
-    /// Marks the container as unusable for further commands, because a commit that got no response may still be
-    /// running.
-    pub(crate) fn doubt(&mut self) {
-        self.condition = Condition::Spent;
+    /// Rules out further commands, because the worker's previous process may have begun the container's snapshot.
+    pub(crate) fn assume_sealed(&mut self) {
+        self.may_be_sealed = true;
     }
 
     /// The reason, if any, why the container must be committed now that its command has ended.
@@ -128,8 +119,7 @@ impl Workspace {
     }
 
     fn facts<'a, E: Engine>(&self, context: &Context<E>, job: &'a Job, outcome: &'a Outcome) -> Facts<'a> {
-        let is_reusable =
-            self.supervised && self.condition != Condition::Spent && job.spec.features.shares_containers();
+        let is_reusable = self.supervised && !self.may_be_sealed && job.spec.features.shares_containers();
         let spare = context.limit(Kind::Spare);
         let retired = context.limit(Kind::Retired);
         Facts {

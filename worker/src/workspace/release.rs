@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use longshore_engine::clock::now_ms;
 use longshore_engine::{ContainerName, Engine, Reset};
+use longshore_protocol::Outcome;
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::reuse::ContainerUse;
-use longshore_protocol::{Outcome, SnapshotId};
 
-use super::{Condition, Workspace, commit, container, evict};
+use super::{Workspace, commit, container, evict};
 use crate::disk::records::{AttemptKey, ParkedContainer};
 use crate::policy::{Cause, Fate, Kind};
 use crate::state::context::Context;
@@ -23,28 +23,33 @@ pub(crate) struct Release {
     container: ContainerName,
     /// The container's locked entry in the pool. `None` means that the container will be removed.
     in_pool: Option<Locked>,
-    is_clean: bool,
 }
 
 impl Workspace {
     /// Begins the release by adding the container to the pool, if `fate` keeps it. Call before `finished` is reported.
-    /// `committed` is the snapshot of the container's files, if there is one.
     pub(crate) fn release<E: Engine>(
         self,
         context: &Context<E>,
         fate: Fate,
         outcome: &Outcome,
         claim: AttemptId,
-        committed: Option<SnapshotId>,
     ) -> Release {
-        let Self { container, made_with, chain, condition, mut next, .. } = self;
+        let Self { container, made_with, chain, may_exchange, mut next, .. } = self;
         let in_pool = match fate {
             Fate::Park => {
                 let claim = claim.clone();
                 let container = container.clone();
                 let since_ms = now_ms();
-                let parked =
-                    ParkedContainer { claim, container, made_with, chain, committed, committing: false, since_ms };
+                let parked = ParkedContainer {
+                    claim,
+                    container,
+                    made_with,
+                    chain,
+                    committed: None,
+                    committing: false,
+                    may_exchange,
+                    since_ms,
+                };
                 // Store `next` with the container only if the container can be reset. Otherwise sibling steps should
                 // learn now that they cannot reuse it, and not after the child step has run.
                 let passed_on = next.take_if(|next| matches!(next, Next::Reset(_)));
@@ -60,7 +65,7 @@ impl Workspace {
         let is_own_outcome = outcome.is_passed() || outcome.is_users_failure();
         let why = if is_own_outcome { ContainerUse::NoneWaiting } else { ContainerUse::Interrupted };
         context.pool.losses.extend(next.map(|next| next.lost(why)));
-        Release { claim, container, in_pool, is_clean: condition == Condition::Clean }
+        Release { claim, container, in_pool }
     }
 }
 
@@ -75,7 +80,7 @@ impl Release {
     /// cleaning makes the supervisor discard the result. If the result was not `reported`, nobody will ask for the
     /// step's files.
     pub(crate) async fn complete<E: Engine>(self, context: &Arc<Context<E>>, reported: bool) {
-        let Self { claim, container, in_pool, is_clean } = self;
+        let Self { claim, container, in_pool } = self;
         let shared = Arc::clone(context);
         let Some(locked) = in_pool else {
             // Remove the container only if it is still marked as in use. A container that is not in use either never
@@ -95,11 +100,7 @@ impl Release {
             }
             kind => {
                 let cleanup = async move {
-                    if is_clean && kind == Kind::Parked {
-                        drop(locked);
-                    } else {
-                        make_ready(&shared, locked).await;
-                    }
+                    make_ready(&shared, locked).await;
                     evict::evict_surplus(&shared, kind).await;
                 };
                 match kind {

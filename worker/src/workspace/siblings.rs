@@ -12,6 +12,7 @@ use longshore_protocol::reuse::ContainerUse;
 use tokio::time::timeout;
 
 use super::{Workspace, container};
+use crate::chain::Chain;
 use crate::disk::records::ParkedContainer;
 use crate::policy::{self, Kind};
 use crate::state::context::Context;
@@ -28,7 +29,13 @@ impl Workspace {
     pub(crate) fn fork_of_image(&self, job: &Job, image: &str) -> Option<Fork> {
         let snapshot = SnapshotId(image.to_owned());
         let made_with = self.made_with.clone();
-        job.spec.features.row.is_some().then(|| Fork { parent: None, snapshot, user: job.spec.user.clone(), made_with })
+        job.spec.features.row.is_some().then(|| Fork {
+            parent: None,
+            snapshot,
+            user: job.spec.user.clone(),
+            made_with,
+            of_rows: true,
+        })
     }
 
     /// Takes a container that a sibling has left. Returns `false` if there is none that this step can use.
@@ -56,9 +63,10 @@ impl Workspace {
             claim: child.claim.clone(),
             container: spare.container.clone(),
             made_with: fork.made_with.clone(),
-            chain: spare.chain,
-            committed: fork.parent.map(|_| fork.snapshot.clone()),
+            chain: Chain::default(),
+            committed: None,
             committing: false,
+            may_exchange: false,
             since_ms: now_ms(),
         };
         // Assign the container to the workspace first, so that the attempt's end removes the container after an error.
@@ -89,14 +97,9 @@ impl Workspace {
 
     /// Records the container's current files, so that it can be reset to them for a sibling. Returns whether a reset
     /// will be possible.
-    pub(super) async fn set_baseline<E: Engine>(&mut self, context: &Context<E>, job: &Job, fork: Fork) -> bool {
-        let spare = Spare {
-            fork,
-            container: self.container.clone(),
-            chain: self.chain,
-            commits_exactly: true,
-            recreated_directory: false,
-        };
+    async fn set_baseline<E: Engine>(&mut self, context: &Context<E>, job: &Job, fork: Fork) -> bool {
+        let spare =
+            Spare { fork, container: self.container.clone(), commits_exactly: true, recreated_directory: false };
         self.pass_on(context, job, Next::Reset(spare));
         if !matches!(self.next, Some(Next::Reset(_))) {
             return false;

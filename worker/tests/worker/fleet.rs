@@ -174,6 +174,7 @@ impl Fleet {
             base: Base::Image { reference: "base".to_owned(), pinned: None },
             handover: Handover::Nothing,
             hands_over_failed: false,
+            may_exchange: true,
             needs: longshore_protocol::capabilities::Capabilities::NONE,
             images: longshore_protocol::pull::ImageRules::default(),
             dispatched_at_ms: 0,

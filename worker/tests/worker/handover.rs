@@ -12,7 +12,7 @@ use longshore_protocol::output::{Offsets, Stream};
 use longshore_protocol::{ImageHash, InfraCause, Outcome, SnapshotId};
 
 use crate::fleet::{Fleet, cache_key, claim, fence};
-use crate::parking::{live, parked_parent};
+use crate::parking::{live, passed_parent};
 
 #[tokio::test]
 async fn the_job_says_which_files_are_kept() {
@@ -71,7 +71,7 @@ async fn a_container_that_is_parked_too_long_is_committed_and_removed() {
     let mut fleet = Fleet::new().await;
     fleet.parked_for = Duration::from_millis(50);
     let (worker, _) = fleet.started().await;
-    let parent = parked_parent(&mut fleet, Handover::Live).await;
+    let parent = passed_parent(&mut fleet, Handover::Live).await;
     let own = SnapshotId::ephemeral(&fence(&fleet.job("parent", ""), &worker.id));
     fleet.heartbeat_where(|hb| hb.parked.is_empty() && hb.snapshots == [own.clone()]).await;
     fleet.wait_for_containers(0).await;

@@ -24,18 +24,21 @@ fn lost() -> Outcome {
     Outcome::infra(InfraStage::Prepare, InfraCause::SnapshotLost)
 }
 
-/// A parent that wrote `/f` and whose container is parked.
-pub(crate) async fn parked_parent(fleet: &mut Fleet, handover: Handover) -> Finished {
+/// A parent that wrote `/f`. Its container is parked, unless it has become a snapshot.
+pub(crate) async fn passed_parent(fleet: &mut Fleet, handover: Handover) -> Finished {
     let parent = Job { handover, ..fleet.job("parent", "echo of the parent > /f") };
     let finished = fleet.run_job(&parent).await;
-    assert_eq!((&finished.result.outcome, finished.result.parked), (&Outcome::Passed, true));
+    assert_eq!(
+        (&finished.result.outcome, finished.result.parked),
+        (&Outcome::Passed, parent.handover == Handover::Live)
+    );
     finished
 }
 #[tokio::test]
 async fn a_single_child_continues_in_its_parents_container() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
-    let parent = parked_parent(&mut fleet, Handover::Live).await;
+    let parent = passed_parent(&mut fleet, Handover::Live).await;
     assert_eq!(parent.result.snapshot, None);
     let container = fleet.container.clone();
     assert_eq!(container, ContainerName::of(&fence(&fleet.job("parent", ""), &worker.id)).to_string());
@@ -75,17 +78,17 @@ async fn a_chain_of_short_steps_needs_one_container_and_no_commit() {
 async fn a_parked_container_takes_no_slot() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
-    let parent = parked_parent(&mut fleet, Handover::Live).await;
+    let parent = passed_parent(&mut fleet, Handover::Live).await;
     fleet.heartbeat_where(|hb| hb.slots_free == 1 && hb.parked == [parent.claim.clone()]).await;
     assert_eq!(fleet.run_job(&fleet.job("other", "true")).await.result.outcome, Outcome::Passed);
     fleet.wait_until_parked(&[&parent]).await;
     worker.stop().await;
 }
 #[tokio::test]
-async fn of_several_children_the_first_gets_the_container_and_all_get_the_same_files() {
+async fn a_snapshot_ends_its_container_and_all_children_get_the_same_files() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
-    let parent = parked_parent(&mut fleet, Handover::Snapshot).await;
+    let parent = passed_parent(&mut fleet, Handover::Snapshot).await;
     let container = fleet.container.clone();
     let mut containers = Vec::new();
     for name in ["first", "second", "third"] {
@@ -94,8 +97,7 @@ async fn of_several_children_the_first_gets_the_container_and_all_get_the_same_f
         assert_eq!((finished.result.outcome, text.as_str()), (Outcome::Passed, "of the parent\n"), "{name}");
         containers.push(fleet.container.clone());
     }
-    assert_eq!(containers[0], container);
-    assert!(!containers[1..].contains(&container), "{containers:?}");
+    assert!(!containers.contains(&container), "{containers:?}");
     assert_eq!(fleet.engine.calls("commit"), 1);
     worker.stop().await;
 }
@@ -107,7 +109,7 @@ async fn p19_two_children_that_race_for_a_parked_container_both_get_its_files() 
     fleet.slots = 2;
     let (worker, _) = fleet.started().await;
     let cleaning = fleet.engine.hold("clean");
-    let parent = parked_parent(&mut fleet, Handover::Live).await;
+    let parent = passed_parent(&mut fleet, Handover::Live).await;
     cleaning.reached().await;
     for name in ["one", "two"] {
         let child = fleet.child(name, &format!("cat /f; echo {name} > /f"), &parent);
@@ -130,11 +132,11 @@ async fn p19_a_retry_never_gets_the_container_of_the_failed_attempt() {
     for (handover, second) in [(Handover::Live, None), (Handover::Snapshot, Some("of the parent\n"))] {
         let mut fleet = Fleet::new().await;
         let (worker, _) = fleet.started().await;
-        let parent = parked_parent(&mut fleet, handover).await;
+        let parent = passed_parent(&mut fleet, handover).await;
         let container = fleet.container.clone();
         let child = fleet.child("child", "cat /f; echo of the child > /f; kill -9 $$", &parent);
         assert_eq!(fleet.run_job(&child).await.result.outcome, Outcome::Signaled { signal: 9 });
-        assert_eq!(fleet.container, container, "it was the parent's");
+        assert_eq!(fleet.container == container, parent.result.parked);
 
         let retry = Job { attempt: Attempt(2), ..fleet.child("child", "cat /f", &parent) };
         let finished = fleet.run_job(&retry).await;
@@ -158,7 +160,7 @@ async fn p19_a_child_waits_for_the_commit_of_an_evicted_container() {
     fleet.parked_max = Some(1);
     fleet.slots = 2;
     let (worker, _) = fleet.started().await;
-    let first = parked_parent(&mut fleet, Handover::Live).await;
+    let first = passed_parent(&mut fleet, Handover::Live).await;
     fleet.wait_until_parked(&[&first]).await;
     let commit = fleet.engine.hold("commit");
     let second = fleet.run_job(&live(fleet.job("second", "true"))).await;
@@ -181,8 +183,8 @@ async fn released_files_are_removed() {
     for handover in [Handover::Live, Handover::Snapshot] {
         let mut fleet = Fleet::new().await;
         let (worker, _) = fleet.started().await;
-        let parent = parked_parent(&mut fleet, handover).await;
-        fleet.wait_until_parked(&[&parent]).await;
+        let parent = passed_parent(&mut fleet, handover).await;
+        fleet.heartbeat_where(|hb| hb.parked.len() + hb.snapshots.len() == 1).await;
         for _ in 0..2 {
             fleet.control(&worker, Control::Release { claim: parent.claim.clone() }).await;
         }
@@ -198,7 +200,7 @@ async fn released_files_are_removed() {
 async fn p19_a_release_does_not_touch_a_taken_container() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
-    let parent = parked_parent(&mut fleet, Handover::Live).await;
+    let parent = passed_parent(&mut fleet, Handover::Live).await;
     let child = fleet.child("child", "await go; cat /f", &parent);
     fleet.start_job(&child).await;
     fleet.control(&worker, Control::Release { claim: parent.claim.clone() }).await;
@@ -254,7 +256,7 @@ async fn if_a_container_cannot_be_cleaned_the_child_gets_a_new_one_and_its_log_s
     fleet.engine.unfit_next("a process that nothing ends");
     // The child's job arrives while the container is still being cleaned, which is the usual case.
     let cleaning = fleet.engine.hold("clean");
-    let parent = parked_parent(&mut fleet, Handover::Live).await;
+    let parent = passed_parent(&mut fleet, Handover::Live).await;
     let container = fleet.container.clone();
     cleaning.reached().await;
     let child = fleet.child("child", "cat /f", &parent);
@@ -286,7 +288,7 @@ async fn p20_a_container_that_died_while_parked_is_committed_or_its_files_are_lo
     for can_commit in [true, false] {
         let mut fleet = Fleet::new().await;
         let (worker, _) = fleet.started().await;
-        let parent = parked_parent(&mut fleet, Handover::Live).await;
+        let parent = passed_parent(&mut fleet, Handover::Live).await;
         fleet.wait_until_parked(&[&parent]).await;
         if !can_commit {
             fleet.engine.fail_next("commit", EngineError::Gone { name: fleet.container.clone() });

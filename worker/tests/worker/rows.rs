@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::adoption::{adopts, log_of};
 use crate::features::{texts, with};
 use crate::fleet::Fleet;
-use crate::parking::parked_parent;
+use crate::parking::passed_parent;
 
 const SHOW: &str = "cat $LONGSHORE_ROW; echo $LONGSHORE_ROW_KEY $LONGSHORE_REPEAT";
 const UNSCORED: &str = "echo 'unscored=HTTP 429' >> $LONGSHORE_OUTPUT; echo tokens=3 >> $LONGSHORE_OUTPUT";
@@ -34,7 +34,7 @@ async fn a_command_gets_its_row_with_and_without_a_supervisor() {
 async fn rows_share_a_container_and_leave_nothing_for_the_next_sibling() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
-    let parent = parked_parent(&mut fleet, Handover::Snapshot).await;
+    let parent = passed_parent(&mut fleet, Handover::Snapshot).await;
     for key in ["a", "b"] {
         let script = format!("grep '\"{key}\"' $LONGSHORE_ROW; [ $LONGSHORE_ROW = /dev/longshore-step/row ]");
         assert_eq!(fleet.run_job(&row(fleet.child(key, &script, &parent), key)).await.result.outcome, Outcome::Passed);

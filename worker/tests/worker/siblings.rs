@@ -8,11 +8,11 @@ use longshore_protocol::control::Control;
 use longshore_protocol::event::Finished;
 use longshore_protocol::features::Row;
 use longshore_protocol::job::{Handover, Job, Network};
-use longshore_protocol::reuse::ContainerUse::{self, FilesKept, Fresh, NoOriginal, NoneWaiting, Reused};
+use longshore_protocol::reuse::ContainerUse::{self, FilesKept, Fresh, NoneWaiting, Reused};
 
 use crate::adoption::the_container;
 use crate::fleet::{Fleet, claim};
-use crate::parking::{live, parked_parent};
+use crate::parking::{live, passed_parent};
 use crate::process::Process;
 
 /// A script that passes only if it starts from the parent's unchanged files, and then adds a file.
@@ -21,11 +21,11 @@ const ADDS: &str = "grep parent /f > /dev/null; [ ! -e /added ]; echo x > /added
 /// A script that checks the parent's file, and then overwrites it.
 const CHANGES: &str = "grep parent /f > /dev/null; echo changed > /f";
 
-/// Starts a worker, and runs a parent step and its first child in the same container.
+/// Starts a worker, and runs a parent step and its first child.
 async fn forked(fleet: &mut Fleet) -> (Process, Finished) {
     let (worker, _) = fleet.started().await;
-    let parent = parked_parent(fleet, Handover::Snapshot).await;
-    assert!(child_reuses(fleet, "first", ADDS, &parent).await);
+    let parent = passed_parent(fleet, Handover::Snapshot).await;
+    assert!(!child_reuses(fleet, "first", ADDS, &parent).await);
     (worker, parent)
 }
 
@@ -52,17 +52,17 @@ async fn siblings_that_add_files_wait_for_one_container_whether_they_pass_or_fai
     let mut limited = fleet.child("limited", &format!("{ADDS}; grep 77 /sys/fs/cgroup/pids.max"), &parent);
     limited.spec.resources.pids = Some(77);
     assert!(reuses(&mut fleet, &limited).await);
-    assert_eq!(["create", "commit", "snapshot_exists"].map(|call| fleet.engine.calls(call)), [1, 1, 0]);
+    assert_eq!(["create", "commit", "snapshot_exists"].map(|call| fleet.engine.calls(call)), [2, 1, 1]);
     worker.stop().await;
     assert_eq!(fleet.containers().await, [""; 0]);
 }
 
 #[tokio::test]
-async fn after_a_change_in_the_parents_container_the_next_siblings_share_a_new_one() {
+async fn siblings_that_change_the_parents_files_share_a_container() {
     let mut fleet = Fleet::new().await;
     let (worker, parent) = forked(&mut fleet).await;
     assert!(child_reuses(&mut fleet, "changes", "echo changed > /f", &parent).await);
-    assert!(!child_reuses(&mut fleet, "next", CHANGES, &parent).await);
+    assert!(child_reuses(&mut fleet, "next", CHANGES, &parent).await);
     assert!(child_reuses(&mut fleet, "last", ADDS, &parent).await);
     worker.stop().await;
 }
@@ -87,7 +87,7 @@ async fn rows_say_why_their_container_is_new() {
     let mut jobs = ["a", "b", "c", "fresh", "kept", "d"].map(|name| row(fleet.child(name, CHANGES, &parent)));
     jobs[3].spec.features.fresh = true;
     jobs[4].handover = Handover::Always;
-    for (job, expected) in jobs.iter().zip([Reused, NoOriginal, Reused, Fresh, Reused, FilesKept]) {
+    for (job, expected) in jobs.iter().zip([NoneWaiting, Reused, Reused, Fresh, Reused, FilesKept]) {
         assert_eq!(container_use(&mut fleet, job).await, Some(expected), "{}", job.step);
     }
     let no_row = fleet.child("no-row", ADDS, &parent);
@@ -100,7 +100,7 @@ async fn a_fresh_step_does_not_take_its_parents_container() {
     for handover in [Handover::Live, Handover::Snapshot] {
         let mut fleet = Fleet::new().await;
         let (worker, _) = fleet.started().await;
-        let parent = parked_parent(&mut fleet, handover).await;
+        let parent = passed_parent(&mut fleet, handover).await;
         let mut job = fleet.child("fresh", ADDS, &parent);
         job.spec.features.fresh = true;
         assert!(!reuses(&mut fleet, &job).await);
@@ -126,13 +126,13 @@ async fn rows_from_an_image_share_a_container_also_if_they_fail() {
 async fn the_child_of_a_row_leaves_the_container_to_the_next_row() {
     let mut fleet = Fleet::new().await;
     let (worker, parent) = forked(&mut fleet).await;
-    for name in ["a", "b", "c"] {
+    for (name, expected) in [("a", NoneWaiting), ("b", Reused), ("c", Reused)] {
         let answer = fleet.run_job(&live(row(fleet.child(name, &format!("{ADDS}; [ ! -e /test ]"), &parent)))).await;
-        assert_eq!((&answer.result.outcome, answer.result.container_use), (&Outcome::Passed, Some(Reused)));
+        assert_eq!((&answer.result.outcome, answer.result.container_use), (&Outcome::Passed, Some(expected)));
         let test = row(fleet.child(&format!("{name}-test"), "cat /added; echo x > /test", &answer));
         assert_eq!(container_use(&mut fleet, &test).await, Some(Reused));
     }
-    assert_eq!(["create", "commit"].map(|call| fleet.engine.calls(call)), [1, 1]);
+    assert_eq!(["create", "commit"].map(|call| fleet.engine.calls(call)), [3, 1]);
     worker.stop().await;
     assert_eq!(fleet.containers().await, [""; 0]);
 }
@@ -143,7 +143,10 @@ async fn a_step_that_may_be_committed_takes_no_container_whose_snapshot_would_di
         let mut fleet = Fleet::new().await;
         fleet.engine.resets_spoil_commits();
         let (worker, parent) = forked(&mut fleet).await;
-        assert!(child_reuses(&mut fleet, "leaf", ADDS, &parent).await);
+        for (name, expected) in [("a", NoneWaiting), ("b", Reused)] {
+            let leaf = row(fleet.child(name, ADDS, &parent));
+            assert_eq!(container_use(&mut fleet, &leaf).await, Some(expected));
+        }
         let job = row(Job { handover, ..fleet.child("kept", ADDS, &parent) });
         assert_eq!(container_use(&mut fleet, &job).await, Some(FilesKept));
         worker.stop().await;
@@ -160,7 +163,7 @@ async fn another_tenant_or_network_gets_another_container() {
         change(&mut job);
         assert!(!reuses(&mut fleet, &job).await);
         assert!(!child_reuses(&mut fleet, "last", ADDS, &parent).await);
-        assert_eq!(fleet.engine.calls("create"), 3, "one slot keeps one spare container: the newest");
+        assert_eq!(fleet.engine.calls("create"), 4, "one slot keeps one spare container: the newest");
         worker.stop().await;
     }
 }
@@ -172,7 +175,7 @@ async fn a_sibling_whose_files_are_needed_keeps_the_container() {
     let keeps = fleet.run_job(&live(fleet.child("keeps", ADDS, &parent))).await;
     assert!(!child_reuses(&mut fleet, "next", ADDS, &parent).await);
     assert!(!child_reuses(&mut fleet, "grandchild", "cat /f /added", &keeps).await);
-    assert_eq!(fleet.engine.calls("create"), 2);
+    assert_eq!(fleet.engine.calls("create"), 3);
     worker.stop().await;
 }
 

@@ -5,6 +5,7 @@
 
 use longshore_pipeline::SnapshotRule;
 use longshore_protocol::RunId;
+use longshore_protocol::capabilities::Capability;
 
 use super::{Core, Decision};
 use crate::journal::{CacheChange, CacheKey, CacheRecord, Millis, Verdict};
@@ -77,6 +78,13 @@ impl Core {
         // Accept a data set row's cached result even if its snapshot was evicted. Otherwise passed rows would run again
         // while failed rows, which have no snapshot, stayed cached.
         let keeps_snapshot = planned.snapshot == SnapshotRule::Always && !is_of_row(index);
+        // Neither a person nor a worker of an earlier release can use an image with exchanged layers.
+        let is_earlier = |worker| !self.state.workers[worker].hello.capabilities.has(Capability::ExchangedLayers);
+        if record.shared.result.may_be_exchanged
+            && (keeps_snapshot || has_children && self.slots.beside(&record.shared.engine).any(is_earlier))
+        {
+            return false;
+        }
         let has_files = if keeps_snapshot || (has_children && planned.runs_once()) {
             self.has_snapshot(record) // nothing would rebuild it
         } else {

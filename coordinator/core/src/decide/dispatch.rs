@@ -75,6 +75,7 @@ impl Core {
             base,
             handover: self.movable(handover_of(run, index), run, index, &queue),
             hands_over_failed: run.hands_over_failed_files(index),
+            may_exchange: self.may_exchange(run, index),
             needs: needs.without(Capabilities::of_second_queue()),
             images: run.image_rules(index),
             dispatched_at_ms: now,
@@ -85,6 +86,18 @@ impl Core {
         let entry = Entry::Dispatched { run: id, execution, attempt, queue: queued, base: origin, cache, not_updated };
         self.append(entry, now, out);
         out.effects.push(Effect::Dispatch { queue, job });
+    }
+
+    /// Whether a step's snapshot may have exchanged layers. People and rows need an ordinary image, and so does a worker
+    /// of an earlier release that shares its Engine with another worker.
+    fn may_exchange(&self, run: &Run, index: usize) -> bool {
+        if is_of_row(index) || run.planned(index).snapshot == SnapshotRule::Always || !run.caches_files(index) {
+            return false;
+        }
+        let live = self.state.workers.values().filter(|worker| worker.alive).map(|worker| &worker.hello);
+        let mut earlier = live.filter(|hello| !hello.capabilities.has(Capability::ExchangedLayers));
+        !earlier.any(|hello| self.slots.beside(&hello.engine).nth(1).is_some())
+            && !run.children_of(run.original(index)).any(|child| is_of_row(child) || run.rows.head_of(child).is_some())
     }
 
     /// Lists the workers that could have the step's cached files, so that the journal can explain a cache miss later.

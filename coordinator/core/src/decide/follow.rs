@@ -29,6 +29,11 @@ impl Core {
         if sources.is_some() && sources != self.state.runs[&leader.run].required_sources(leader.step) {
             return false;
         }
+        // Only a step with `snapshot: always` is certain to leave an ordinary image.
+        let is_kept = |run: RunId, step| self.state.runs[&run].planned(step).snapshot == SnapshotRule::Always;
+        if is_kept(id, index) && !is_kept(leader.run, leader.step) {
+            return false;
+        }
         let attempt = self.state.attempt(leader);
         let origin = self.state.runs[&leader.run].origin(leader.run, leader.step, attempt);
         // An attempt that has already ended with a cacheable result can still be reused here. This covers the time

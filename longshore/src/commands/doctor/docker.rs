@@ -19,10 +19,16 @@ const TIMEOUT: Duration = Duration::from_mins(1);
 /// The id prefix of the worker that owns the test container.
 const WORKER_PREFIX: &str = "doctor-";
 
+/// The name of the check for supervisors.
+const COMMANDS: &str = "commands";
+
 pub(super) async fn check(address: Option<&str>) -> Vec<Check> {
     match find_engine(address).await {
         Ok(FoundEngine { engine, info }) => {
-            vec![version(&info), storage_driver(&info), commands(&engine).await, siblings(&info)]
+            let mut checks = vec![version(&info), storage_driver(&info)];
+            checks.extend(containers(&engine).await);
+            checks.push(siblings(&info));
+            checks
         }
         Err(failure) => vec![Check::problem("Docker", failure)],
     }
@@ -56,7 +62,7 @@ fn storage_driver(info: &EngineInfo) -> Check {
 fn siblings(info: &EngineInfo) -> Check {
     if sees_layers(info) {
         let how =
-            if WorkerSetup::is_unprivileged() { "; a read-only container reads the layers for this user" } else { "" };
+            if WorkerSetup::is_unprivileged() { "; a helper container reads the layers for this user" } else { "" };
         return Check::new("fan-out", CheckState::Ok, format!("children and rows share containers{how}"));
     }
     Check::new(
@@ -67,42 +73,71 @@ fn siblings(info: &EngineInfo) -> Check {
     .hint("sharing needs overlayfs, and as root CAP_SYS_ADMIN and the Engine's directory; steps work all the same")
 }
 
-/// Runs a test container, as a worker does, to see whether a supervisor can run commands.
-async fn commands(engine: &DockerEngine) -> Check {
-    let name = "commands";
+/// Runs test containers, as a worker does, to see whether a supervisor can run commands, and how snapshots are made.
+async fn containers(engine: &DockerEngine) -> Vec<Check> {
+    let unchecked = |why: String| vec![Check::new(COMMANDS, CheckState::NotChecked, why)];
     let dir = match StateDir::path() {
         Ok(dir) => nearest_existing(&dir),
-        Err(failure) => return Check::new(name, CheckState::NotChecked, failure.into_text_and_hint().0),
+        Err(failure) => return unchecked(failure.into_text_and_hint().0),
     };
     // Test on the state directory's file system, because another file system could behave differently.
     let dir = match tempfile::Builder::new().prefix(".longshore-doctor-").tempdir_in(&dir) {
         Ok(dir) => dir,
-        Err(error) => return Check::new(name, CheckState::NotChecked, format!("{}: {error}", dir.display())),
+        Err(error) => return unchecked(format!("{}: {error}", dir.display())),
     };
     let worker = format!("{WORKER_PREFIX}{}", RunId::new()).parse().expect("a word and a run's id make a worker id");
-    let duty = WorkerSetup { namespaces: 0, ..WorkerSetup::new(worker, dir.path().to_owned(), TIMEOUT) };
-    match tokio::time::timeout(TIMEOUT, try_container(engine, duty)).await {
-        Ok(Ok(ExecMode::Supervised)) => Check::new(name, CheckState::Ok, "run by a supervisor in each container"),
-        Ok(Ok(ExecMode::Direct { because })) => {
-            Check::new(name, CheckState::Warning, format!("run without a supervisor, which is slower: {because}"))
-                .hint("steps work all the same; see \"Without a supervisor\" in docs/containers.md")
+    let duty = WorkerSetup {
+        namespaces: 0,
+        uses_viewer: WorkerSetup::is_unprivileged(),
+        exchanges: std::env::var_os("LONGSHORE_SNAPSHOTS").is_none_or(|how| how != "commit"),
+        ..WorkerSetup::new(worker, dir.path().to_owned(), TIMEOUT)
+    };
+    match tokio::time::timeout(TIMEOUT, try_containers(engine, duty)).await {
+        Ok(Ok(checks)) => checks,
+        Ok(Err(error)) => {
+            vec![Check::new(COMMANDS, CheckState::Warning, format!("cannot run a test container: {error}"))]
         }
-        Ok(Err(error)) => Check::new(name, CheckState::Warning, format!("cannot run a test container: {error}")),
         Err(_) => {
             let found = format!("the test container did not start within {} s", TIMEOUT.as_secs());
-            Check::new(name, CheckState::Warning, found).hint("the Engine may be overloaded; try again")
+            vec![Check::new(COMMANDS, CheckState::Warning, found).hint("the Engine may be overloaded; try again")]
         }
     }
 }
 
-async fn try_container(engine: &DockerEngine, duty: WorkerSetup) -> Result<ExecMode, EngineError> {
+fn commands(mode: ExecMode) -> Check {
+    match mode {
+        ExecMode::Supervised => Check::new(COMMANDS, CheckState::Ok, "run by a supervisor in each container"),
+        ExecMode::Direct { because } => {
+            Check::new(COMMANDS, CheckState::Warning, format!("run without a supervisor, which is slower: {because}"))
+                .hint("steps work all the same; see \"Without a supervisor\" in docs/containers.md")
+        }
+    }
+}
+
+async fn snapshots(engine: &DockerEngine, may_exchange: bool) -> Check {
+    let name = "snapshots";
+    if !may_exchange {
+        return Check::new(name, CheckState::Ok, "copied by `docker commit`, as LONGSHORE_SNAPSHOTS says");
+    }
+    match engine.try_exchange().await {
+        Ok(()) => Check::new(name, CheckState::Ok, "made by exchange, without copying files"),
+        Err(because) => {
+            Check::new(name, CheckState::Warning, format!("copied by `docker commit`, which is slower: {because}"))
+                .hint("steps work all the same; see \"Snapshots\" in docs/containers.md")
+        }
+    }
+}
+
+async fn try_containers(engine: &DockerEngine, duty: WorkerSetup) -> Result<Vec<Check>, EngineError> {
+    let may_exchange = duty.exchanges;
     engine.begin(duty).await?;
-    let way = engine.exec_mode().await;
+    let mode = engine.exec_mode().await;
+    let snapshots = snapshots(engine, may_exchange).await;
     engine.end().await;
     // Remove the exited test containers that killed `doctor` processes left behind.
     let is_doctors = |worker: &longshore_protocol::WorkerId| worker.as_str().starts_with(WORKER_PREFIX);
     if let Err(error) = engine.remove_dead(|worker, has_exited| has_exited && is_doctors(worker)).await {
         tracing::debug!(%error, "cannot remove the container left by a killed `longshore doctor`");
     }
-    way
+    Ok(vec![commands(mode?), snapshots])
 }

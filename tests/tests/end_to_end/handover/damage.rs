@@ -4,16 +4,14 @@ use std::path::Path;
 
 use longshore_core::view::RunOutcome;
 use longshore_tests::Fleet;
-use longshore_tests::engine::docker;
+use longshore_tests::engine::{docker, image_of};
 
-/// The step `changes` modifies the parent's container so that it cannot be reused. The step `reads` therefore gets a
-/// new container from the snapshot, and leaves it for `last`.
+/// The step `reads` leaves its container for `last`.
 const PIPELINE: &str = r#"
 name: damage
 steps:
   - {name: parent, image: "longshore-test/busybox:latest", run: "echo parent > /f; head -c 16 /dev/urandom > /unique"}
-  - {name: changes, from: parent, run: "rm /f"}
-  - {name: reads, from: parent, needs: [changes], run: "cat /unique > /dev/null"}
+  - {name: reads, from: parent, run: "cat /unique > /dev/null"}
   - name: waits
     image: longshore-test/busybox:latest
     needs: [reads]
@@ -34,7 +32,10 @@ async fn a_snapshot_that_lost_its_layer_is_rebuilt_and_its_container_is_not_reus
         let run = fleet.submit(PIPELINE).await;
         run.prints("waits", "waiting").await;
         let snapshot = run.step("parent").await.attempts[0].snapshot.clone().expect("a fork's parent is committed");
-        let files = docker(engine, &["inspect", "--format", "{{.GraphDriver.Data.UpperDir}}", snapshot.as_str()]);
+        let files = docker(
+            engine,
+            &["inspect", "--format", "{{.GraphDriver.Data.UpperDir}}", &image_of(engine, snapshot.as_str())],
+        );
         let files = Path::new(files.trim());
         assert!(files.join("unique").exists(), "{}", files.display());
         std::fs::remove_dir_all(files.ancestors().nth(levels_up).expect("it has a parent")).expect("removable");

@@ -3,11 +3,13 @@
 //! 1. [`endpoint`] finds the Engine that Docker's own client would use, by its [`settings`];
 //! 2. [`version`] agrees on a version of the API, and names it in each request;
 //! 3. [`errors`] turns what the client and the Engine say into [`EngineError`]s;
-//! 4. [`boot`] detects a reboot of the Engine's host.
+//! 4. [`boot`] detects a reboot of the Engine's host;
+//! 5. [`mod@local_name`] names the images that have exchanged layers.
 
 mod boot;
 mod endpoint;
 pub(crate) mod errors;
+mod local_name;
 mod settings;
 mod version;
 
@@ -29,6 +31,7 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::boot::{BOOT_ID, Boot};
 pub(crate) use self::endpoint::{Endpoint, Environment};
+pub(crate) use self::local_name::{local_name, ordinary_name};
 pub(crate) use self::settings::{ProxyEnvironment, Settings, config_dir};
 pub(crate) use self::version::Client;
 
@@ -168,8 +171,20 @@ impl Api {
         self.limited("inspect", QUESTION, call).await.map_err(|error| errors::gone(error, container))
     }
 
-    /// Inspects an image by its id or reference. Returns `None` if the Engine does not have the image.
+    /// Inspects an image by its id or reference. Returns `None` if the Engine does not have the image. A snapshot is
+    /// also found under its [`local_name()`].
     pub(crate) async fn inspect_image(&self, reference: &str) -> Result<Option<ImageInspect>, EngineError> {
+        // Try the local name first. A snapshot that becomes ordinary gets its new name before it loses that one.
+        if let Some(local) = local_name::of_reference(reference)
+            && let Some(found) = self.inspect_exactly(&local).await?
+        {
+            return Ok(Some(found));
+        }
+        self.inspect_exactly(reference).await
+    }
+
+    /// Inspects the image that has exactly this name.
+    pub(crate) async fn inspect_exactly(&self, reference: &str) -> Result<Option<ImageInspect>, EngineError> {
         match self.limited("inspect image", QUESTION, self.client.inspect_image(reference)).await {
             Ok(image) => Ok(Some(image)),
             Err(EngineError::Refused { status: 404, .. }) => Ok(None),
@@ -221,4 +236,9 @@ impl Api {
 /// Whether an Engine keeps its images in containerd, and not with a storage driver of its own.
 pub(crate) fn uses_containerd_store(info: &SystemInfo) -> bool {
     info.driver_status.iter().flatten().flatten().any(|word| word.starts_with("io.containerd."))
+}
+
+/// The Engine's id, version and storage driver. What a worker has found out about an Engine holds while these stay.
+pub(crate) fn identity_of(info: &SystemInfo) -> String {
+    [&info.id, &info.server_version, &info.driver].map(|text| text.as_deref().unwrap_or_default()).join(" ")
 }

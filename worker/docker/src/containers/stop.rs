@@ -16,6 +16,9 @@ use crate::api::{Api, QUESTION};
 /// network mount, cannot be killed. The timeout reports this problem of the host to the caller.
 const KILLED: Duration = Duration::from_secs(30);
 
+/// How long the Engine may take to notice that a container has ended. Engine 20.10 fails to kill one that is ending.
+const ENDING: Duration = Duration::from_secs(10);
+
 /// The timeout for removing a container. Removing a large layer is a slow `rm -r` on the Engine's disk.
 const REMOVE: Duration = Duration::from_mins(2);
 
@@ -42,6 +45,14 @@ pub(crate) async fn stop(api: &Api, container: &str, grace: Duration) -> Result<
     match tokio::time::timeout(KILLED, ended(api, container)).await {
         Ok(answer) => answer,
         Err(_) => Err(EngineError::Slow { operation: "kill", limit: KILLED }),
+    }
+}
+
+/// Waits for a container that was told to end, and kills it if it does not.
+pub(crate) async fn await_end(api: &Api, container: &str) -> Result<(), EngineError> {
+    match tokio::time::timeout(ENDING, ended(api, container)).await {
+        Ok(answer) => answer,
+        Err(_) => stop(api, container, Duration::ZERO).await,
     }
 }
 

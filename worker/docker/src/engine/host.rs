@@ -4,7 +4,7 @@ use longshore_engine::layers::DiskUsage;
 use longshore_engine::{EngineError, EngineInfo, ExecMode, Host, WorkerSetup};
 use longshore_protocol::{EngineId, WorkerId};
 
-use crate::api::QUESTION;
+use crate::api::{QUESTION, identity_of};
 use crate::{DockerEngine, recovery, setup, traces};
 
 impl Host for DockerEngine {
@@ -13,9 +13,7 @@ impl Host for DockerEngine {
         let info = self.parts.api.limited("info", QUESTION, client.info()).await?;
         self.parts.api.note_data_root(&info);
         self.parts.storage.note(&info);
-        self.parts.identity.get_or_init(|| {
-            [info.id.as_deref(), info.server_version.as_deref()].map(Option::unwrap_or_default).join(" ")
-        });
+        self.parts.identity.get_or_init(|| identity_of(&info));
         let version = client.client_version();
         let is_gvisor = |name: &String| {
             let path = info.runtimes.as_ref().and_then(|all| all.get(name)?.path.as_ref());

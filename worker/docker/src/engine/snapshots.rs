@@ -2,20 +2,41 @@
 
 use std::path::Path;
 
+use futures_util::FutureExt as _;
 use longshore_engine::layers::{
     Digest, LayerPiece, LayerReader, Layered, Load, Present, RegistryAccess, Route, SnapshotInfo,
 };
-use longshore_engine::{Committed, ContainerName, EngineError, Layers, SnapshotWatch, Snapshots};
+use longshore_engine::{Committed, ContainerName, EngineError, Layers, SnapshotForm, SnapshotWatch, Snapshots};
 use longshore_protocol::SnapshotId;
 use tokio::sync::mpsc;
 
 use crate::api::errors::lacks_layer;
-use crate::{DockerEngine, layers, recovery, snapshots};
+use crate::{DockerEngine, exchange, layers, recovery, snapshots};
 
 impl Snapshots for DockerEngine {
     async fn commit(&self, container: &ContainerName, snapshot: &SnapshotId) -> Result<Committed, EngineError> {
         recovery::before_use(&self.parts).await?;
         self.parts.snapshots.commit(&self.parts.supervisors, container, snapshot).await
+    }
+
+    fn expect_snapshot(&self, container: &ContainerName) {
+        exchange::expect(&self.parts, container);
+    }
+
+    async fn seal(
+        &self,
+        container: &ContainerName,
+        snapshot: &SnapshotId,
+        form: SnapshotForm,
+        scratch: &Path,
+    ) -> Result<Committed, EngineError> {
+        recovery::before_use(&self.parts).await?;
+        exchange::seal(&self.parts, container, snapshot, form, scratch).boxed().await
+    }
+
+    async fn make_ordinary(&self, snapshot: &SnapshotId, scratch: &Path) -> Result<(), EngineError> {
+        recovery::before_use(&self.parts).await?;
+        exchange::make_ordinary(&self.parts, snapshot, scratch).boxed().await
     }
 
     async fn snapshot_exists(&self, snapshot: &SnapshotId) -> Result<bool, EngineError> {
@@ -54,6 +75,10 @@ impl Layers for DockerEngine {
         scratch: &Path,
     ) -> Result<Vec<LayerReader>, EngineError> {
         self.parts.storage.read(image, route, scratch).await
+    }
+
+    async fn pack_layer(&self, image: &Layered, index: usize) -> Result<Option<LayerReader>, EngineError> {
+        exchange::pack_layer(&self.parts, image, index).boxed().await
     }
 
     async fn layers_present(&self, layers: &[Digest], hints: &[String], route: Route) -> Result<Present, EngineError> {

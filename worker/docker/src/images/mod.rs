@@ -4,8 +4,9 @@
 mod authorities;
 mod credentials;
 mod empty;
+pub(crate) mod exchanged;
 mod hash;
-mod layered;
+pub(crate) mod layered;
 mod pull;
 mod reference;
 pub(crate) mod saved;

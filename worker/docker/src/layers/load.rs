@@ -15,7 +15,7 @@ use super::request::{Archive, Request};
 use crate::api::{Api, errors};
 use crate::images::{Verification, saved, verify};
 use crate::notes::{Note, Topic};
-use crate::snapshots::Snapshots;
+use crate::snapshots::{Reach, Snapshots};
 
 pub(crate) async fn load(
     api: &Api,
@@ -38,7 +38,7 @@ pub(crate) async fn load(
         // Record that a load is in progress, for recovery after a power cut. This is early enough, because the Engine
         // unpacks no layer before the archive has ended.
         note = Some(Note::open(api, Topic::Load).await?);
-        finish(archive, draft.name(), load.config.clone(), load.layers.len()).await;
+        finish(archive, draft.name(), load.config.clone(), 0..load.layers.len()).await;
         Ok(())
     };
     let mut loaded = tokio::try_join!(written, answered(answer)).map(drop);
@@ -59,7 +59,7 @@ pub(crate) async fn load(
     if api.inspect_image(draft.name()).await?.is_none() {
         return Err(errors::refused("load", 500, format!("{} is missing although it was just loaded", load.snapshot)));
     }
-    draft.publish(load.snapshot).await?;
+    draft.publish(load.snapshot, Reach::Anywhere).await?;
     if let Some(note) = note {
         note.close(api).await;
     }
@@ -72,7 +72,24 @@ pub(crate) async fn load(
 pub(crate) async fn load_present(api: &Api, image_name: &str, layers: &[Digest]) -> Result<(), EngineError> {
     let Request { archive, answer } = Request::open(api.clone());
     let config = json!({"os": "linux", "config": {}, "rootfs": {"type": "layers", "diff_ids": layers}});
-    finish(archive, image_name, config.to_string().into(), layers.len()).await;
+    finish(archive, image_name, config.to_string().into(), 0..layers.len()).await;
+    answered(answer).await
+}
+
+/// Creates an image from `present` layers that the Engine has, and one small layer on top.
+///
+/// The archive names the new layer's tar for all layers. Neither store opens the tar of a layer that it has, and both
+/// refuse one with a wrong digest. The containerd store needs some blob for each layer, or it hides the configuration.
+pub(crate) async fn load_on_present(
+    api: &Api,
+    image_name: &str,
+    config: Bytes,
+    present: usize,
+    top: Bytes,
+) -> Result<(), EngineError> {
+    let Request { mut archive, answer } = Request::open(api.clone());
+    archive.file(&layer_file(present), top).await;
+    finish(archive, image_name, config, std::iter::repeat_n(present, present + 1)).await;
     answered(answer).await
 }
 
@@ -107,8 +124,8 @@ async fn write_layers(
     }
 }
 
-async fn finish(mut archive: Archive, image_name: &str, config: Bytes, layer_count: usize) {
-    let layers: Vec<_> = (0..layer_count).map(layer_file).collect();
+async fn finish(mut archive: Archive, image_name: &str, config: Bytes, layers: impl Iterator<Item = usize>) {
+    let layers: Vec<_> = layers.map(layer_file).collect();
     archive.file("config.json", config).await;
     archive.finish(&json!([{"Config": "config.json", "RepoTags": [image_name], "Layers": layers}])).await;
 }

@@ -10,6 +10,6 @@ mod overlay;
 mod request;
 mod storage;
 
-pub(super) use self::load::{load, load_present};
+pub(super) use self::load::{load, load_on_present, load_present};
 pub(super) use self::next_load::NextLoad;
 pub(super) use self::storage::Storage;

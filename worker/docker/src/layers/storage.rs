@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bollard::models::SystemInfo;
 use longshore_engine::EngineError;
-use longshore_engine::layers::{Digest, DiskUsage, LayerReader, Layered, Present, Route};
+use longshore_engine::layers::{Digest, DiskUsage, LayerReader, Layered, OrdinaryBase, Present, Route};
 use longshore_protocol::process::blocking;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -93,7 +93,8 @@ impl Storage {
                 Err(error) if errors::lacks_layer(&error) => None,
                 found => found?,
             };
-            let Some(found) = found else { continue };
+            // An image with exchanged layers cannot be saved.
+            let Some(found) = found.filter(|it| !needs_whole || it.exchanged_above.is_none()) else { continue };
             let count = Digest::shared(layers, &found.layers);
             if count > best.count {
                 best = Present { count, copy_from: needs_whole.then_some(found.image.id.0), ..best };
@@ -103,6 +104,19 @@ impl Storage {
             }
         }
         Ok(best)
+    }
+
+    /// The layers that an ordinary copy of `image` can share with its `base`.
+    pub(crate) async fn present_below(
+        &self,
+        images: &Images,
+        image: &Layered,
+        base: &OrdinaryBase,
+    ) -> Result<Present, EngineError> {
+        if self.layout(Route::Quick).await?.needs_whole {
+            return self.present(images, &image.layers, std::slice::from_ref(&base.id.0), Route::Quick).await;
+        }
+        Ok(Present { count: base.layers.min(image.layers.len()), ..Present::default() })
     }
 
     pub(crate) async fn disk_usage(&self) -> Result<Option<DiskUsage>, EngineError> {

@@ -5,14 +5,12 @@
 //! - The Engine writes sparse files in full. A commit that does not fit on its disk is refused before it fills the
 //!   disk.
 
-use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use bollard::models::ContainerInspectResponse;
 use longshore_engine::{ContainerName, EngineError};
 use longshore_protocol::process::blocking;
-use longshore_supervisor::overlay::walk;
+use longshore_supervisor::overlay::Survey;
 use longshore_supervisor::wire::{Contents, SparseFile};
 
 use super::time_limit;
@@ -42,13 +40,14 @@ pub(super) async fn check(
     inspected: &ContainerInspectResponse,
 ) -> Result<Checked, EngineError> {
     let seen = match plain_layer(inspected) {
-        Some(layer) => blocking(move || search(&layer).ok()).await,
+        Some(layer) => blocking(move || Some(Survey::of(&layer).ok()?.contents)).await,
         None => None,
     };
     let (bytes, contents) = match seen.or_else(|| supervisors.contents(container)) {
         Some(contents) => (Some(contents.bytes), contents),
         None => (None, changed(api, container).await?),
     };
+    check_names(&contents, container)?;
     Ok(Checked { note: assess(&contents)?, bytes, free: contents.free })
 }
 
@@ -57,24 +56,6 @@ pub(super) async fn check(
 fn plain_layer(inspected: &ContainerInspectResponse) -> Option<PathBuf> {
     let driver = inspected.graph_driver.as_ref()?;
     (driver.name == PLAIN_LAYERS).then(|| layer_of(inspected)).flatten()
-}
-
-/// Scans a container's writable layer for reserved file names, and measures its size. No process in the container can
-/// change the layer during the scan.
-fn search(layer: &Path) -> io::Result<Contents> {
-    let mut contents = Contents::default();
-    walk(layer, |path, entry, kind| -> io::Result<()> {
-        contents.add_name(path);
-        if kind.is_file() {
-            let about = entry.metadata()?;
-            contents.add_file(path, about.len(), about.blocks(), about.nlink());
-        }
-        Ok(())
-    })?;
-    let disk = rustix::fs::statvfs(layer)?;
-    // The free space includes the blocks reserved for root, because the Engine runs as root.
-    contents.free = Some(disk.f_bfree.saturating_mul(disk.f_frsize));
-    Ok(contents)
 }
 
 /// Asks the Engine for the container's changed files, if neither the worker nor the supervisor has searched them. The
@@ -89,11 +70,22 @@ async fn changed(api: &Api, container: &ContainerName) -> Result<Contents, Engin
     Ok(contents)
 }
 
-fn assess(contents: &Contents) -> Result<Option<String>, EngineError> {
-    let Contents { reserved, sparse, bytes, free } = contents;
-    if !reserved.is_empty() {
-        return Err(EngineError::ReservedNames { files: reserved.join(", ") });
+/// Refuses a container with files that no snapshot may have.
+pub(crate) fn check_names(contents: &Contents, container: &ContainerName) -> Result<(), EngineError> {
+    if contents.has_marker {
+        return Err(EngineError::Exchanged { name: container.to_string() });
     }
+    check_whiteouts(contents)
+}
+
+fn check_whiteouts(Contents { reserved, .. }: &Contents) -> Result<(), EngineError> {
+    if reserved.is_empty() { Ok(()) } else { Err(EngineError::ReservedNames { files: reserved.join(", ") }) }
+}
+
+/// Refuses a layer that cannot be copied through a tar. Returns a note if the copy is larger than the original.
+pub(crate) fn assess(contents: &Contents) -> Result<Option<String>, EngineError> {
+    let Contents { sparse, bytes, free, .. } = contents;
+    check_whiteouts(contents)?;
     let files: Vec<String> = sparse.iter().map(shown).collect();
     let written = format!("sparse files are written in full: {}", files.join(", "));
     if let Some(free) = free.filter(|free| bytes > free) {
@@ -132,7 +124,7 @@ mod tests {
     #[test]
     fn a_sparse_file_that_would_fill_the_disk_is_reported_before_the_commit() {
         let layer = sparse();
-        let mut contents = search(layer.path()).unwrap();
+        let mut contents = Survey::of(layer.path()).unwrap().contents;
         assert_eq!(contents.bytes, 1_000_000_000_005);
         assert!(contents.free.is_some());
         contents.free = Some(70_000_000_000);
@@ -152,10 +144,10 @@ mod tests {
         for name in ["a/b", "a/.wh.b", ".wh..wh..opq"] {
             fs::write(layer.path().join(name), "").unwrap();
         }
-        let error = assess(&search(layer.path()).unwrap()).unwrap_err().to_string();
+        let error = assess(&Survey::of(layer.path()).unwrap().contents).unwrap_err().to_string();
         assert!(error.contains("/a/.wh.b") && error.contains("/.wh..wh..opq"), "{error}");
         fs::remove_file(layer.path().join("a/.wh.b")).unwrap();
         fs::remove_file(layer.path().join(".wh..wh..opq")).unwrap();
-        assert_eq!(assess(&search(layer.path()).unwrap()).unwrap(), None);
+        assert_eq!(assess(&Survey::of(layer.path()).unwrap().contents).unwrap(), None);
     }
 }

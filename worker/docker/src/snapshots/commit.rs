@@ -1,13 +1,15 @@
 //! Commits containers in which nothing runs.
 
-use bollard::models::ContainerInspectResponse;
-use longshore_engine::{Committed, ContainerName, EngineError};
+use bollard::models::{ContainerInspectResponse, ImageInspect};
+use longshore_engine::{Committed, ContainerName, EngineError, SnapshotForm, SnapshotWay};
 use longshore_protocol::SnapshotId;
 use tokio::time::Instant;
 
+use super::draft::Reach;
 use super::remove::Snapshots;
 use super::{check, config, flatten};
 use crate::api::errors;
+use crate::images::exchanged;
 use crate::supervised::Supervisors;
 
 /// The driver name of the containerd store. That store reports only the size of an image's compressed layers, although
@@ -22,10 +24,19 @@ impl Snapshots {
         snapshot: &SnapshotId,
     ) -> Result<Committed, EngineError> {
         let inspected = self.api.inspect(container.as_str()).await?;
-        if is_running(supervisors, container, &inspected).await? {
-            return Err(refused(format!("{container} still runs")));
-        }
-        Box::pin(self.commit_files(supervisors, container, inspected, snapshot)).await
+        check_idle(supervisors, container, &inspected).await?;
+        Box::pin(self.commit_files(supervisors, container, inspected, snapshot, SnapshotForm::Fastest)).await
+    }
+
+    /// The image from which a container was created.
+    pub(crate) async fn parent_of(
+        &self,
+        container: &str,
+        inspected: &ContainerInspectResponse,
+    ) -> Result<ImageInspect, EngineError> {
+        let reference = inspected.image.clone().unwrap_or_default();
+        let parent = self.api.inspect_image(&reference).await?;
+        parent.ok_or_else(|| EngineError::NoImage { reference, reason: format!("the image of {container} is gone") })
     }
 
     /// Commits a container's files. The caller must ensure that nothing changes them meanwhile.
@@ -35,20 +46,18 @@ impl Snapshots {
         container: &ContainerName,
         inspected: ContainerInspectResponse,
         snapshot: &SnapshotId,
+        form: SnapshotForm,
     ) -> Result<Committed, EngineError> {
-        let parent_id = inspected.image.clone().unwrap_or_default();
-        let parent = self.api.inspect_image(&parent_id).await?.ok_or_else(|| EngineError::NoImage {
-            reference: parent_id.clone(),
-            reason: format!("the image of {container} is gone"),
-        })?;
+        let parent = self.parent_of(container.as_str(), &inspected).await?;
         let checked = check::check(&self.api, supervisors, container, &inspected).await?;
         let draft = self.draft();
         let (repository, tag) = draft.repository_and_tag();
 
-        let is_flat = flatten::is_needed(&parent);
+        let has_exchanged = exchanged::base_of(parent.config.as_ref()).is_some();
+        let is_flat = flatten::is_needed(&parent) || has_exchanged && form == SnapshotForm::Ordinary;
         let began = Instant::now();
         let (made, files) = if is_flat {
-            self.commit_flat(container, &parent, repository, tag, checked.free).await?
+            self.commit_flat(container.as_str(), &parent, repository, tag, checked.free).await?
         } else {
             let own = inspected.config.unwrap_or_default();
             let image = parent.config.clone().unwrap_or_default();
@@ -58,27 +67,25 @@ impl Snapshots {
         };
         self.time_limit.record(files, began.elapsed());
 
-        draft.publish(snapshot).await?;
+        draft.publish(snapshot, if has_exchanged && !is_flat { Reach::ThisEngine } else { Reach::Anywhere }).await?;
         let size = self.api.inspect_image(&made).await.ok().flatten().and_then(|image| image.size);
         // Count the whole size of a flattened snapshot, because it shares no layer with its parent.
         let shared = if is_flat { Some(0) } else { parent.size };
         let bytes = size.zip(shared).map(|(size, shared)| u64::try_from(size - shared).unwrap_or(0));
         let bytes = if inspected.driver.as_deref() == Some(COMPRESSING_DRIVER) { bytes.max(files) } else { bytes };
-        Ok(Committed { bytes, note: checked.note })
+        Ok(Committed { bytes, note: checked.note, way: SnapshotWay::Ordinary })
     }
 }
 
-fn refused(reason: String) -> EngineError {
-    EngineError::Refused { operation: "commit", status: 400, reason }
-}
-
-async fn is_running(
+/// Refuses a container in which a command runs.
+pub(crate) async fn check_idle(
     supervisors: &Supervisors,
     container: &ContainerName,
     inspected: &ContainerInspectResponse,
-) -> Result<bool, EngineError> {
-    match supervisors.is_running(container).await {
-        Some(running) => running,
-        None => Ok(inspected.state.as_ref().and_then(|state| state.running) == Some(true)),
-    }
+) -> Result<(), EngineError> {
+    let is_running = match supervisors.is_running(container).await {
+        Some(running) => running?,
+        None => inspected.state.as_ref().and_then(|state| state.running) == Some(true),
+    };
+    if is_running { Err(errors::refused("commit", 400, format!("{container} still runs"))) } else { Ok(()) }
 }

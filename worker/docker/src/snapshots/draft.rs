@@ -7,10 +7,21 @@ use uuid::Uuid;
 
 use super::listing;
 use super::remove::Snapshots;
-use crate::api::errors;
+use crate::api::{errors, local_name};
 use crate::images::sync_image;
 
 const DRAFTS: &str = "longshore-draft";
+
+/// A placeholder image is a draft with this word and its container's id instead of the random part.
+const OF_CONTAINER: &str = ".of-";
+
+/// Where an image can be used, which decides its name.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reach {
+    Anywhere,
+    /// The image has exchanged layers.
+    ThisEngine,
+}
 
 /// The temporary name for an image that is being committed or loaded. If this is dropped before it is published, a
 /// later [`Snapshots::remove_unused`] removes the image.
@@ -26,6 +37,32 @@ impl Snapshots {
         let name = format!("{DRAFTS}:{}.{}", self.api.worker(), Uuid::new_v4().simple());
         self.removed().open_drafts.insert(name.clone());
         Draft { snapshots: self, name, is_removed: false }
+    }
+
+    /// The name of a container's placeholder image. It may have the only copy of the container's files, so it does not
+    /// count as abandoned while the container exists.
+    pub(crate) fn draft_of_container(&self, id: &str) -> String {
+        // Half of the id is enough for the Engine, and leaves room for the longest worker id in a tag.
+        format!("{DRAFTS}:{}{OF_CONTAINER}{}", self.api.worker(), &id[..id.len() / 2])
+    }
+
+    /// Gives an image, whose files must be on the disk, a snapshot's name. An older image of that snapshot is removed.
+    pub(crate) async fn give_name(&self, image: &str, snapshot: &SnapshotId, reach: Reach) -> Result<(), EngineError> {
+        let local = local_name(snapshot);
+        let name = if reach == Reach::ThisEngine { &local } else { snapshot.as_str() };
+        let _name = self.names.lock(vec![snapshot.clone()]).await;
+        let replaced = self.image_id(name).await?;
+        match self.api.tag_image(image, name).await {
+            // Somebody has pruned the image. Report status 500, so that the caller retries and creates the image again.
+            Err(EngineError::Refused { status: 404, reason, .. }) => return Err(errors::refused("tag", 500, reason)),
+            tagged => tagged?,
+        }
+        if let Some(replaced) = replaced
+            && let Err(error) = Box::pin(self.remove_if_unnamed(&replaced)).await
+        {
+            tracing::warn!(%snapshot, image = replaced, %error, "the replaced snapshot could not be removed");
+        }
+        if reach == Reach::Anywhere { Box::pin(self.remove_name(&local)).await } else { Ok(()) }
     }
 
     /// Removes the drafts (unfinished snapshots) that the selected workers have abandoned. Otherwise the Engine could
@@ -49,7 +86,17 @@ impl Snapshots {
     ) -> Result<Vec<String>, EngineError> {
         let names = listing::images(&self.api, DRAFTS).await?.into_iter().flat_map(|image| image.repo_tags);
         let of_workers = names.filter(|name| owner(name).is_some_and(|worker| of_worker(&worker)));
-        Ok(of_workers.filter(|name| !self.removed().open_drafts.contains(name)).collect())
+        let closed: Vec<_> = of_workers.filter(|name| !self.removed().open_drafts.contains(name)).collect();
+        let mut abandoned = Vec::new();
+        for name in closed {
+            if let Some((_, container)) = name.split_once(OF_CONTAINER)
+                && !self.api.list_containers(Some(("id", container))).await?.is_empty()
+            {
+                continue;
+            }
+            abandoned.push(name);
+        }
+        Ok(abandoned)
     }
 }
 
@@ -63,31 +110,14 @@ impl Draft<'_> {
     }
 
     /// Syncs the image and gives it the snapshot's name. An older image with that name is removed.
-    pub(crate) async fn publish(self, snapshot: &SnapshotId) -> Result<(), EngineError> {
-        let snapshots = self.snapshots;
-        let named = Box::pin(self.sync_and_name(snapshot)).await;
+    pub(crate) async fn publish(self, snapshot: &SnapshotId, reach: Reach) -> Result<(), EngineError> {
+        let named = match Box::pin(sync_image(&self.snapshots.api, &self.name)).await {
+            Ok(()) => Box::pin(self.snapshots.give_name(&self.name, snapshot, reach)).await,
+            failed => failed,
+        };
         // Removing the draft's name makes the Engine sync its list of names, so the new name becomes durable too.
         self.remove().await;
-        if let Some(replaced) = named?
-            && let Err(error) = Box::pin(snapshots.remove_if_unnamed(&replaced)).await
-        {
-            tracing::warn!(%snapshot, image = replaced, %error, "the replaced snapshot could not be removed");
-        }
-        Ok(())
-    }
-
-    /// Syncs the draft to disk, and tags it with the snapshot's name. Returns the id of the image that had the name
-    /// before.
-    async fn sync_and_name(&self, snapshot: &SnapshotId) -> Result<Option<String>, EngineError> {
-        let api = &self.snapshots.api;
-        sync_image(api, &self.name).await?;
-        let _name = self.snapshots.names.lock(vec![snapshot.clone()]).await;
-        let replaced = self.snapshots.image_id(snapshot).await?;
-        match api.tag_image(&self.name, snapshot.as_str()).await {
-            // Somebody has pruned the image. Report status 500, so that the caller retries and creates the image again.
-            Err(EngineError::Refused { status: 404, reason, .. }) => Err(errors::refused("tag", 500, reason)),
-            tagged => tagged.map(|()| replaced),
-        }
+        named
     }
 
     /// Removes the temporary name, and the image unless it was published.

@@ -17,16 +17,18 @@ use bollard::query_parameters::{
 };
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, Stream, StreamExt, TryStreamExt};
-use longshore_engine::{ContainerName, EngineError};
-use longshore_protocol::WorkerId;
+use longshore_engine::EngineError;
 use longshore_protocol::process::blocking;
+use longshore_protocol::{SnapshotId, WorkerId};
 use parking_lot::Mutex;
 
+use super::draft::Reach;
 use super::remove::Snapshots;
 use super::sieve::{Entry, Sieve, SieveError};
 use super::{config, listing, time_limit};
 use crate::api::{Api, QUESTION, errors};
 use crate::containers::{self, layer_of, names_of};
+use crate::images::{exchanged, with_unstarted};
 
 /// The maximum number of layers in a snapshot. overlay2 allows 125, and other drivers at least as many. The remaining
 /// layers are left for users who build an image on top of a snapshot.
@@ -36,7 +38,7 @@ const LAYERS_MAX: usize = 100;
 const OVERHEAD_DIVISOR: u64 = 8;
 
 /// Whether a commit on this image would have too many layers.
-pub(super) fn is_needed(image: &ImageInspect) -> bool {
+pub(crate) fn is_needed(image: &ImageInspect) -> bool {
     let layers = image.root_fs.as_ref().and_then(|root| root.layers.as_ref()).map_or(0, Vec::len);
     layers + 1 > LAYERS_MAX
 }
@@ -47,7 +49,7 @@ impl Snapshots {
     /// left.
     pub(super) async fn commit_flat(
         &self,
-        container: &ContainerName,
+        container: &str,
         image: &ImageInspect,
         repository: &str,
         tag: &str,
@@ -63,7 +65,7 @@ impl Snapshots {
             import(&self.api, container, &names, image, created, limit).await?;
             names.create(&self.api).await?;
             let own = self.api.inspect(&names.container).await?.config.unwrap_or_default();
-            let image = image.config.clone().unwrap_or_default();
+            let image = exchanged::unmarked(image.config.clone().unwrap_or_default());
             Ok((config::commit(&self.api, &names.container, &own, image, repository, tag, limit).await?, bytes))
         };
         let made = made.await;
@@ -71,6 +73,21 @@ impl Snapshots {
             tracing::warn!(%container, %error, "cannot clean up after flattening a snapshot");
         }
         made
+    }
+
+    /// Copies an image's files into a flat snapshot. This needs nothing but the Engine's API.
+    pub(crate) async fn flatten_image(&self, image: &str, snapshot: &SnapshotId) -> Result<(), EngineError> {
+        let snapshots = self.clone();
+        let snapshot = snapshot.clone();
+        let flatten = |api: Api, container: String| async move {
+            let image = snapshots.parent_of(&container, &api.inspect(&container).await?).await?;
+            let draft = snapshots.draft();
+            let (repository, tag) = draft.repository_and_tag();
+            Box::pin(snapshots.commit_flat(&container, &image, repository, tag, None)).await?;
+            draft.publish(&snapshot, Reach::Anywhere).await
+        };
+        with_unstarted(&self.api, image, Vec::new(), flatten).await?;
+        self.remove_unused().await
     }
 
     /// Removes the temporary container, and untags the imported image. That image is the snapshot's parent, so the
@@ -84,7 +101,7 @@ impl Snapshots {
     /// snapshot.
     pub(crate) async fn remove_unfinished(&self, worker: &WorkerId) -> Result<(), EngineError> {
         let own = format!("longshore.{worker}.");
-        let prefixes = [prefix(worker), format!("{own}sync.")];
+        let prefixes = [prefix(worker.as_str()), format!("{own}sync.")];
         for container in self.api.list_containers(Some(("name", &own))).await? {
             let unfinished = names_of(&container).find(|name| prefixes.iter().any(|prefix| name.starts_with(prefix)));
             if let Some(name) = unfinished {
@@ -92,7 +109,7 @@ impl Snapshots {
             }
         }
         self.remove_drafts(|owner| owner == worker).await?;
-        let found = listing::images(&self.api, &repository(worker)).await?;
+        let found = listing::images(&self.api, &repository(worker.as_str())).await?;
         for name in found.into_iter().flat_map(|image| image.repo_tags) {
             self.remove_image(&name).await?;
         }
@@ -109,10 +126,10 @@ struct Names {
 }
 
 impl Names {
-    fn of(container: &ContainerName) -> Self {
-        let fence = container.as_str().splitn(3, '.').nth(2).unwrap_or_default().replace('.', "-");
-        let worker = container.owner();
-        Self { container: format!("{}{fence}", prefix(&worker)), repository: repository(&worker), tag: fence }
+    fn of(container: &str) -> Self {
+        let fence = container.splitn(3, '.').nth(2).unwrap_or_default().replace('.', "-");
+        let worker = container.split('.').nth(1).unwrap_or_default();
+        Self { container: format!("{}{fence}", prefix(worker)), repository: repository(worker), tag: fence }
     }
 
     fn image(&self) -> String {
@@ -132,13 +149,13 @@ impl Names {
     }
 }
 
-fn prefix(worker: &WorkerId) -> String {
+fn prefix(worker: &str) -> String {
     format!("longshore.{worker}.flat.")
 }
 
-fn repository(worker: &WorkerId) -> String {
+fn repository(worker: &str) -> String {
     // Convert the worker's id, because a repository name must be in lower case.
-    format!("longshore-flat/{}", worker.as_str().to_ascii_lowercase())
+    format!("longshore-flat/{}", worker.to_ascii_lowercase())
 }
 
 /// The total size of a container's files, and the container's creation time.
@@ -149,12 +166,12 @@ struct Tree {
 }
 
 /// Measures the container's files, and fails if the Engine's disk is known to be too full for a flattened copy.
-async fn check_room(api: &Api, container: &ContainerName, free: Option<u64>) -> Result<Tree, EngineError> {
+async fn check_room(api: &Api, container: &str, free: Option<u64>) -> Result<Tree, EngineError> {
     let options = InspectContainerOptionsBuilder::new().size(true).build();
-    let call = api.client().inspect_container(container.as_str(), Some(options));
+    let call = api.client().inspect_container(container, Some(options));
     // Use a long timeout, because the Engine visits every file to compute the container's size.
     let inspected = api.limited("size", time_limit::AT_LEAST, call).await;
-    let inspected = inspected.map_err(|error| errors::gone(error, container.as_str()))?;
+    let inspected = inspected.map_err(|error| errors::gone(error, container))?;
     let bytes = inspected.size_root_fs.and_then(|size| u64::try_from(size).ok());
     if let Some((size, free)) = bytes.zip(free_bytes(layer_of(&inspected)).await.or(free))
         && free < size + size / OVERHEAD_DIVISOR
@@ -162,7 +179,7 @@ async fn check_room(api: &Api, container: &ContainerName, free: Option<u64>) -> 
         let reason = format!("{free} bytes are free, and the flat snapshot of {container} takes {size}");
         return Err(EngineError::DiskFull { reason });
     }
-    Ok(Tree { bytes, created: created(api, inspected.id.as_deref().unwrap_or(container.as_str())).await? })
+    Ok(Tree { bytes, created: created(api, inspected.id.as_deref().unwrap_or(container)).await? })
 }
 
 /// The free space on the disk that holds the container's files. Returns `None` if the Engine is on another host or in
@@ -183,7 +200,7 @@ async fn created(api: &Api, id: &str) -> Result<u64, EngineError> {
 
 async fn import(
     api: &Api,
-    container: &ContainerName,
+    container: &str,
     names: &Names,
     image: &ImageInspect,
     created: u64,
@@ -215,11 +232,11 @@ fn platform(image: &ImageInspect) -> String {
 /// stream, and is put into `broken`.
 fn export(
     api: &Api,
-    container: &ContainerName,
+    container: &str,
     created: u64,
     broken: Arc<Mutex<Option<EngineError>>>,
 ) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static {
-    let tree = api.client().export_container(container.as_str()).boxed();
+    let tree = api.client().export_container(container).boxed();
     let sieve = Sieve::new(move |entry: Entry<'_>| is_engines_own(&entry, created));
     let next = |mut export: Export<_>| async move {
         match export.next().await {
@@ -278,6 +295,7 @@ fn is_engines_own(entry: &Entry<'_>, created: u64) -> bool {
 #[cfg(test)]
 mod tests {
     use bollard::models::ImageInspectRootFs;
+    use longshore_engine::ContainerName;
 
     use super::*;
 
@@ -308,9 +326,9 @@ mod tests {
     #[test]
     fn an_unfinished_flattening_has_its_workers_name() {
         let container = ContainerName::parse("longshore.W-1.0123456789abcdef0123456789abcdef.7").unwrap();
-        let names = Names::of(&container);
+        let names = Names::of(container.as_str());
         assert_eq!(names.container, "longshore.W-1.flat.0123456789abcdef0123456789abcdef-7");
-        assert!(names.container.starts_with(&prefix(&container.owner())));
+        assert!(names.container.starts_with(&prefix(container.owner().as_str())));
         assert!(ContainerName::parse(&names.container).is_none(), "it is no attempt's");
         assert_eq!(names.image(), "longshore-flat/w-1:0123456789abcdef0123456789abcdef-7");
     }

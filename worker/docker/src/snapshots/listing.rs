@@ -15,7 +15,7 @@ use longshore_engine::{EngineError, SNAPSHOT_CHANGES_MAX, SnapshotChange, Snapsh
 use longshore_protocol::SnapshotId;
 use tokio::sync::mpsc;
 
-use crate::api::Api;
+use crate::api::{Api, ordinary_name};
 
 /// The timeout for listing images. It is enough for four thousand images in the containerd store. Other stores answer
 /// in milliseconds.
@@ -120,6 +120,13 @@ async fn follow(
             // removed. The current names are correct however old the event is.
             let image = api.inspect_image(&id).await?;
             for change in names.update(&id, image) {
+                // A snapshot that became ordinary has lost one image, and has another.
+                if let SnapshotChange::Removed(snapshot) = &change
+                    && let Some(other) = api.inspect_image(snapshot.as_str()).await?.and_then(|image| image.id)
+                {
+                    names.0.insert(snapshot.clone(), other);
+                    continue;
+                }
                 if changes.send(change).await.is_err() {
                     return Ok(());
                 }
@@ -143,8 +150,9 @@ impl Names {
         let mut here = Vec::new();
         for image in found {
             for snapshot in snapshots(image.repo_tags) {
-                names.0.insert(snapshot.clone(), image.id.clone());
-                here.push(snapshot);
+                if names.0.insert(snapshot.clone(), image.id.clone()).is_none() {
+                    here.push(snapshot);
+                }
             }
         }
         (here, names)
@@ -166,7 +174,7 @@ impl Names {
 }
 
 pub(super) fn snapshots(tags: Vec<String>) -> impl Iterator<Item = SnapshotId> {
-    tags.into_iter().filter(|tag| is_snapshot(tag)).map(SnapshotId)
+    tags.into_iter().map(|tag| SnapshotId(ordinary_name(&tag).to_owned())).filter(|id| is_snapshot(id.as_str()))
 }
 
 /// Whether a name has one of the forms of [`SnapshotId`]: `longshore/cache:<recipe>-<image>`, `longshore/image:<image>`

@@ -4,7 +4,8 @@
 //!    [`time_limit`], as a [`draft`] until they are on the disk;
 //! 2. [`flatten`] merges the layers into one when there are too many, using a [`sieve`] for tars;
 //! 3. [`remove`] removes them, also those that a container still uses;
-//! 4. [`listing`] knows which there are, and [`usage`] when they were used.
+//! 4. [`listing`] knows which there are, and [`usage`] when they were used;
+//! 5. [`placeholders`] holds what [`exchange`](crate::exchange) has prepared for each container.
 
 mod check;
 mod commit;
@@ -12,10 +13,16 @@ mod config;
 mod draft;
 mod flatten;
 mod listing;
+mod placeholders;
 mod remove;
 mod sieve;
 mod time_limit;
 mod usage;
 
+pub(crate) use self::check::{assess, check_names};
+pub(crate) use self::commit::check_idle;
+pub(crate) use self::draft::Reach;
+pub(crate) use self::flatten::is_needed as needs_flattening;
 pub(crate) use self::listing::{images, list, watch};
+pub(crate) use self::placeholders::{Placeholder, Prepared};
 pub(crate) use self::remove::Snapshots;

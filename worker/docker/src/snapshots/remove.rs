@@ -14,8 +14,9 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::listing;
+use super::placeholders::{Preparation, Preparations};
 use super::time_limit::TimeLimit;
-use crate::api::{Api, errors};
+use crate::api::{Api, errors, local_name};
 
 /// The timeout for removing an image, which includes deleting its layers from the disk.
 const REMOVE: Duration = Duration::from_mins(2);
@@ -41,6 +42,7 @@ pub(crate) struct Snapshots {
     /// One lock for each snapshot. Without it, a snapshot that is tagged during its removal could get its name back.
     pub(super) names: Arc<Locks<SnapshotId>>,
     pub(super) time_limit: TimeLimit,
+    pub(super) preparations: Preparations,
     removed: Arc<Mutex<Removed>>,
 }
 
@@ -75,7 +77,13 @@ impl Removed {
 
 impl Snapshots {
     pub(crate) fn new(api: Api) -> Self {
-        Self { api, names: Arc::default(), time_limit: TimeLimit::default(), removed: Arc::default() }
+        Self {
+            api,
+            names: Arc::default(),
+            time_limit: TimeLimit::default(),
+            preparations: Arc::default(),
+            removed: Arc::default(),
+        }
     }
 
     /// Records that a container will stay for a long time, so its image cannot be deleted.
@@ -89,32 +97,51 @@ impl Snapshots {
         self.removed().held.remove(container);
     }
 
+    /// The preparation of a container's snapshot, which lasts until [`drop_placeholder`](Self::drop_placeholder).
+    pub(crate) fn preparation(&self, container: &str) -> Preparation {
+        self.preparations.lock().entry(container.to_owned()).or_default().clone()
+    }
+
+    /// Leaves a removed container's placeholder image to the next [`remove_unused`](Self::remove_unused).
+    pub(crate) async fn drop_placeholder(&self, container: &str) {
+        let Some(preparation) = self.preparations.lock().remove(container) else { return };
+        preparation.has_ended.cancel();
+        let image = preparation.prepared.lock().await.image.take();
+        self.removed().names.extend(image);
+    }
+
     /// Removes a snapshot's name, and the image unless something still needs it.
     pub(crate) async fn remove(&self, snapshot: &SnapshotId) -> Result<(), EngineError> {
         let _name = self.names.lock(vec![snapshot.clone()]).await;
+        self.remove_name(&local_name(snapshot)).await?;
+        self.remove_name(snapshot.as_str()).await?;
+        // The image's last container may have been removed before the image got its `REMOVED` name, so try deleting the
+        // image now.
+        self.remove_unused().await
+    }
+
+    /// Removes one name, even if a container uses its image.
+    pub(super) async fn remove_name(&self, name: &str) -> Result<(), EngineError> {
         for _ in 0..RENAME_TRIES {
-            match self.remove_image(snapshot.as_str()).await {
-                // The image's last container may have been removed before the image got its `REMOVED` name, so try
-                // deleting the image now.
-                Ok(()) => return self.remove_unused().await,
+            match self.remove_image(name).await {
                 Err(EngineError::Refused { status: 409, .. }) => {} // a container uses it
-                Err(error) => return Err(error),
+                removed => return removed,
             }
-            let Some(id) = self.image_id(snapshot).await? else { return Ok(()) };
+            let Some(id) = self.image_id(name).await? else { return Ok(()) };
             // Give the image a second name first. If an image has two names, the Engine removes one of them without
             // checking whether the image is in use.
             self.name_removed(&id).await?;
         }
-        self.remove_image(snapshot.as_str()).await?;
-        self.remove_unused().await
+        self.remove_image(name).await
     }
 
-    pub(super) async fn image_id(&self, snapshot: &SnapshotId) -> Result<Option<String>, EngineError> {
-        match self.api.inspect_image(snapshot.as_str()).await {
+    /// The id of the image that has exactly this name.
+    pub(crate) async fn image_id(&self, name: &str) -> Result<Option<String>, EngineError> {
+        match self.api.inspect_exactly(name).await {
             // Find an image that has lost a layer by listing images. That is slower than inspecting it, but does not
             // read the layers.
             Err(error) if errors::lacks_layer(&error) => {
-                Ok(listing::images(&self.api, snapshot.as_str()).await?.pop().map(|image| image.id))
+                Ok(listing::images(&self.api, name).await?.pop().map(|image| image.id))
             }
             found => Ok(found?.and_then(|image| image.id)),
         }
@@ -183,7 +210,7 @@ impl Snapshots {
 
     /// Untags an image. If that was the image's last name, the image and its unnamed parents are deleted. Also succeeds
     /// if there is no such image.
-    pub(super) async fn remove_image(&self, name: &str) -> Result<(), EngineError> {
+    pub(crate) async fn remove_image(&self, name: &str) -> Result<(), EngineError> {
         let deleted = self.delete(name).await?;
         // Delete the image again by its id. If another image was derived from it, the containerd store reports it as
         // deleted but keeps it forever. Deleting it is safe, because the derived image has all of its layers. In other

@@ -10,15 +10,19 @@ use longshore_protocol::SnapshotId;
 use super::listing;
 use super::remove::Snapshots;
 use crate::api::errors::lacks_layer;
+use crate::api::local_name;
 
 impl Snapshots {
     /// Tags a snapshot again with its current name, which updates its time of last use.
     pub(crate) async fn touch(&self, snapshot: &SnapshotId) -> Result<(), EngineError> {
         let _name = self.names.lock(vec![snapshot.clone()]).await;
-        match self.api.tag_image(snapshot.as_str(), snapshot.as_str()).await {
-            Err(EngineError::Refused { status: 404, .. }) => Ok(()),
-            answer => answer,
+        for name in [&local_name(snapshot), snapshot.as_str()] {
+            match self.api.tag_image(name, name).await {
+                Err(EngineError::Refused { status: 404, .. }) => {}
+                answer => return answer,
+            }
         }
+        Ok(())
     }
 
     /// Lists the snapshots with their times of last use, least recently used first.

@@ -11,6 +11,7 @@ use longshore_engine::EngineError;
 use longshore_protocol::job::Resources;
 use longshore_protocol::process::blocking;
 use longshore_supervisor::overlay::Overlay;
+use longshore_supervisor::wire::EXIT_PLACEHOLDER;
 use tokio::net::UnixListener;
 use tokio::sync::oneshot;
 
@@ -81,6 +82,7 @@ impl Supervisors {
                 Ok(())
             }
             Err(error) => {
+                let error = Box::pin(self.unfilled_image(name)).await.unwrap_or(error);
                 if let Err(error) = containers::remove(&self.api, name).await {
                     tracing::warn!(container = name, %error, "a container without a supervisor was not removed");
                 }
@@ -88,6 +90,15 @@ impl Supervisors {
                 Err(error)
             }
         }
+    }
+
+    /// The error for a container whose supervisor has found a placeholder among its layers.
+    async fn unfilled_image(&self, name: &str) -> Option<EngineError> {
+        let inspected = self.api.inspect(name).await.ok()?;
+        (inspected.state?.exit_code == Some(EXIT_PLACEHOLDER.into())).then(|| EngineError::NoImage {
+            reference: inspected.config.and_then(|config| config.image).unwrap_or_default(),
+            reason: "one of its layers has never got its files".to_owned(),
+        })
     }
 
     /// Starts a created container, and waits until its supervisor has connected.

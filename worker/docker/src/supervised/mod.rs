@@ -5,7 +5,7 @@
 //! 3. [`commands`] runs commands in it, [`inject`] streams files to it and [`extract`] from it, [`clean`] prepares it
 //!    for the next command, [`reset`] for a sibling (with a [`viewer`], if the worker is not root), [`limits`] changes
 //!    its limits, and [`adopt`] takes it over after a restart of the worker;
-//! 4. [`supervisors`] knows all of these containers;
+//! 4. [`supervisors`] knows all of these containers, and [`layers`] finds their directories;
 //! 5. [`link`] talks to one supervisor, which has come through its [`door`].
 //!
 //! Services and builds use the same binary as a [`wrapper`].
@@ -19,6 +19,7 @@ mod errors;
 mod extract;
 mod files;
 mod inject;
+mod layers;
 mod limits;
 mod link;
 mod reset;

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use longshore_engine::{ContainerName, EngineError, Reset};
 use longshore_protocol::process::blocking;
 use longshore_protocol::reuse::ContainerUse;
+use longshore_supervisor::overlay::viewer::Viewed;
 use longshore_supervisor::overlay::{Baseline, Difference, Obstacle, Overlay, Unfit};
 use longshore_supervisor::wire::{FileTime, ORIGINALS_FILE, Undo};
 use parking_lot::Mutex;
@@ -86,7 +87,11 @@ impl Supervisors {
         let needs_viewer = begun.duty.uses_viewer && !overlay.is_rootless();
         // The future is boxed because it is large, and most workers need no helper container to read layers.
         let viewed = if needs_viewer {
-            Some(Box::pin(self.viewer.claim(&self.api, begun, overlay.home())).await.map_err(no_layers)?)
+            Some(
+                Box::pin(self.viewer.claim(&self.api, begun, overlay.home(), Viewed::claim))
+                    .await
+                    .map_err(no_layers)?,
+            )
         } else {
             None
         };

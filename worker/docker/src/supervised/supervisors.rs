@@ -233,7 +233,11 @@ impl Supervisors {
             return Ok(found);
         }
         self.api.inspect(container.as_str()).await?;
-        Err(broken(container.as_str(), "this worker is not connected to its supervisor"))
+        self.connected(container.as_str())
+    }
+
+    pub(super) fn connected(&self, container: &str) -> Result<Supervised, EngineError> {
+        self.find(container).ok_or_else(|| broken(container, "this worker is not connected to its supervisor"))
     }
 
     /// The facts about a container's files that matter for a commit, if its supervisor has searched the files.

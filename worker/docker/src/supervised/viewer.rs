@@ -1,7 +1,8 @@
-//! The viewer: a container, `longshore.<worker>.view`, that reads the Engine's layers for a worker that is not root
-//! (`docs/internals/decisions/siblings.md`). No step runs in it.
+//! The viewer: a container, `longshore.<worker>.view`, that reads and exchanges the Engine's layers for a worker that
+//! is not root (`docs/internals/decisions/siblings.md`). No step runs in it.
 
 use std::io;
+use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,7 +14,6 @@ use futures_util::StreamExt as _;
 use longshore_engine::EngineError;
 use longshore_protocol::job::Resources;
 use longshore_protocol::process::blocking;
-use longshore_supervisor::overlay::viewer::Viewed;
 use tokio::net::UnixListener;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
@@ -27,6 +27,9 @@ use crate::images::{EMPTY_IMAGE, ensure_empty_image};
 
 /// The viewer needs these capabilities to read files of any owner, and the overlay's `trusted.` attributes.
 const CAPABILITIES: [&str; 2] = ["DAC_OVERRIDE", "SYS_ADMIN"];
+
+/// An exchange also resets the owner and mode of a container's root directory.
+const CAPABILITIES_TO_EXCHANGE: [&str; 2] = ["CHOWN", "FOWNER"];
 
 /// The timeout for the viewer to connect. The viewer connects within a millisecond, or within seconds on a host that is
 /// swapping. A step is waiting meanwhile.
@@ -74,15 +77,21 @@ impl Viewer {
         self.is_wanted.store(true, Ordering::Relaxed);
     }
 
-    /// Returns a connection to the viewer, through which the worker records and compares the files of one container.
+    /// Returns a connection to the viewer, which `open` dedicates to a baseline or to a call.
     /// Starts the viewer if it is not running. `layers` is the directory with all layers.
-    pub(super) async fn claim(&self, api: &Api, begun: &Begun, layers: &Path) -> io::Result<Viewed> {
+    pub(super) async fn claim<T>(
+        &self,
+        api: &Api,
+        begun: &Begun,
+        layers: &Path,
+        open: fn(UnixStream) -> io::Result<T>,
+    ) -> io::Result<T> {
         if !self.is_wanted.load(Ordering::Relaxed) {
             return Err(io::Error::other("no sibling has needed a viewer of the layers yet"));
         }
         let mut state = self.state.lock().await;
         match &*state {
-            ViewerState::Running(running) => match running.claim().await {
+            ViewerState::Running(running) => match running.accept().await.and_then(open) {
                 Ok(viewed) => return Ok(viewed),
                 // The viewer has ended, for example because the Engine restarted, so start a new one below.
                 Err(error) => tracing::debug!(%error, "the viewer of the layers has ended"),
@@ -96,7 +105,7 @@ impl Viewer {
         *state = ViewerState::Failed(Instant::now());
         let started = async {
             let running = start(api, begun, layers).await.map_err(io::Error::other)?;
-            let viewed = running.claim().await?;
+            let viewed = running.accept().await.and_then(open)?;
             *state = ViewerState::Running(running);
             Ok(viewed)
         };
@@ -128,7 +137,7 @@ impl Viewer {
 }
 
 impl Running {
-    async fn claim(&self) -> io::Result<Viewed> {
+    async fn accept(&self) -> io::Result<UnixStream> {
         let accept = async {
             loop {
                 let (stream, _) = self.listener.accept().await?;
@@ -143,7 +152,7 @@ impl Running {
         stream.set_nonblocking(false)?;
         stream.set_read_timeout(Some(ANSWER))?;
         stream.set_write_timeout(Some(ANSWER))?;
-        Viewed::claim(stream)
+        Ok(stream)
     }
 }
 
@@ -157,14 +166,15 @@ async fn start(api: &Api, begun: &Begun, layers: &Path) -> Result<Running, Engin
     containers::remove(api, &name).await?;
     ensure_empty_image(api).await?;
     let listener = begun.listen(&name, Files::install_viewer).await?;
-    containers::create(api, &name, body(&begun.files.dir(&name), layers)).await?;
+    containers::create(api, &name, body(&begun.files.dir(&name), layers, begun.duty.exchanges)).await?;
     containers::start(api, &name).await?;
     let pid = api.inspect(&name).await?.state.and_then(|state| i32::try_from(state.pid?).ok());
     let pid = pid.filter(|pid| *pid > 0).ok_or_else(|| broken(&name, "it ended at once"))?;
     Ok(Running { listener, pid })
 }
 
-fn body(own: &Path, layers: &Path) -> ContainerCreateBody {
+fn body(own: &Path, layers: &Path, exchanges: bool) -> ContainerCreateBody {
+    let capabilities = CAPABILITIES.into_iter().chain(CAPABILITIES_TO_EXCHANGE.into_iter().filter(|_| exchanges));
     let mount = |source: &Path, target: &Path| Mount {
         typ: Some(MountType::BIND),
         source: Some(source.display().to_string()),
@@ -178,9 +188,13 @@ fn body(own: &Path, layers: &Path) -> ContainerCreateBody {
     ContainerCreateBody {
         image: Some(EMPTY_IMAGE.to_owned()),
         entrypoint: Some(["viewer", "sock"].map(|file| format!("{MOUNTED_AT}/{file}")).to_vec()),
+        network_disabled: Some(true), // skips the Engine's network setup
         host_config: Some(HostConfig {
-            mounts: Some(vec![mount(own, Path::new(MOUNTED_AT)), mount(layers, layers)]),
-            cap_add: Some(CAPABILITIES.map(str::to_owned).to_vec()),
+            mounts: Some(vec![
+                mount(own, Path::new(MOUNTED_AT)),
+                Mount { read_only: Some(!exchanges), ..mount(layers, layers) },
+            ]),
+            cap_add: Some(capabilities.map(str::to_owned).collect()),
             network_mode: Some("none".to_owned()),
             readonly_rootfs: Some(true),
             auto_remove: Some(true), // removes the viewer even if the worker is killed

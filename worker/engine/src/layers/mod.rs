@@ -12,19 +12,28 @@ use longshore_supervisor::full_disk::{is_out_of_bytes, is_out_of_inodes};
 use tokio::sync::mpsc;
 
 pub use self::digest::Digest;
-use super::{EngineError, Image};
+use super::{EngineError, Image, ImageId};
 
 /// Reads and loads images layer by layer, in constant memory. Every method's future is safe to cancel. `scratch` is a
 /// directory for temporary files, which are always deleted afterwards.
 pub trait Layers {
-    /// Returns a reader for each layer of an image, lowest layer first. The caller must verify the data against the
-    /// layer's digest (diff id), because the layer's files may have been damaged or removed.
+    /// Returns a reader for each layer of an ordinary image, lowest layer first. The caller must verify the data
+    /// against the layer's digest (diff id), because the layer's files may have been damaged or removed.
     fn read_layers(
         &self,
         image: &Layered,
         route: Route,
         scratch: &Path,
     ) -> impl Future<Output = Result<Vec<LayerReader>, EngineError>> + Send;
+
+    /// Packs the directory of any layer of an image that has [exchanged layers](Layered::exchanged_above). The tar has
+    /// a new diff id. It is complete only if the image still exists after it was read. Returns `None` if the image must
+    /// be [made ordinary](crate::Snapshots::make_ordinary) instead.
+    fn pack_layer(
+        &self,
+        image: &Layered,
+        index: usize,
+    ) -> impl Future<Output = Result<Option<LayerReader>, EngineError>> + Send;
 
     /// How many of these layers the Engine has, counted from the lowest. If the Engine cannot look up individual
     /// layers, only the layers of the images in `hints` are considered. Fails with [`EngineError::LayerLost`] if the
@@ -61,6 +70,29 @@ pub struct Layered {
     pub layers: Vec<Digest>,
     /// The image's OCI configuration, in JSON.
     pub config: Bytes,
+    /// Set if the image has exchanged layers. Their diff ids are those of placeholders, and mean nothing elsewhere.
+    pub exchanged_above: Option<OrdinaryBase>,
+}
+
+impl Layered {
+    /// The image's configuration with other diff ids.
+    pub fn config_with(&self, layers: &[Digest]) -> Bytes {
+        if layers == self.layers {
+            return self.config.clone();
+        }
+        let mut config: serde_json::Value = serde_json::from_slice(&self.config).expect("INVARIANT: it is JSON");
+        config["rootfs"]["diff_ids"] = serde_json::json!(layers);
+        config.to_string().into()
+    }
+}
+
+/// The ordinary image on which the lowest exchanged layer of an image was made.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OrdinaryBase {
+    /// The image's id. The image may have been removed since, but its layers stay.
+    pub id: ImageId,
+    /// How many layers it has.
+    pub layers: usize,
 }
 
 /// A reader for a layer's uncompressed tar. A read may block on disk I/O, but never waits for another task.

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use longshore_engine::{ContainerName, ContainerSpec, Engine, Entrypoint};
+use longshore_engine::{ContainerName, ContainerSpec, Engine, Entrypoint, SnapshotForm};
 use longshore_protocol::features::Shape;
 use longshore_protocol::job::{Job, Network, Source, StepSpec};
 use longshore_protocol::process::ordered_id;
@@ -16,7 +16,7 @@ use longshore_protocol::{ExecutionId, Fence, InfraStage, SnapshotId};
 use super::inject::{Destination, Layers};
 use super::{Staged, unprepared, update};
 use crate::files::filter::Choice;
-use crate::policy::Cause;
+use crate::policy::{self, Cause};
 use crate::state::context::Context;
 use crate::state::host_disk::InUse;
 use crate::step::command;
@@ -170,6 +170,10 @@ async fn make<E: Engine>(
 ) -> Result<(), End> {
     let spec = &task.job.spec;
     let volumes = container::create(context, scratch).await.map_err(End::unprepared)?.volumes;
+    let form = policy::staged_form(&task.job);
+    if form == SnapshotForm::Fastest {
+        context.engine.expect_snapshot(&scratch.name);
+    }
     let to = Destination { container: &scratch.name, user: spec.user.as_deref(), caches: &[] };
     let write = async {
         let Content::Base { source, deleted, .. } = content else {
@@ -187,5 +191,5 @@ async fn make<E: Engine>(
         Layers::load(context, source).await?.inject(context, to, Some(&choose)).await.map(drop)
     };
     unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, Box::pin(write)).await??;
-    commit::commit(context, &scratch.name, id, Cause::Sources).await.map(drop).map_err(End::unprepared)
+    commit::commit(context, &scratch.name, id, Cause::Sources, form).await.map(drop).map_err(End::unprepared)
 }

@@ -1,0 +1,154 @@
+//! The calls with which a worker exchanges and packs layers. The [viewer](super::viewer) answers them for a worker that
+//! is not root, and a thread of the worker does so otherwise.
+
+use std::fs::File;
+use std::io::{self, BufReader, BufWriter, Read, Write};
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::connection::Connection;
+use super::exchange::{self, Exchange};
+use super::pack::pack;
+use super::survey::{Survey, sockets};
+
+/// The size of the chunks in which a tar is sent. Larger ones would not fit into a socket's buffer.
+const CHUNK_BYTES: usize = 128 * 1024;
+
+#[derive(Serialize, Deserialize)]
+enum Call {
+    FindPlaceholder(Exchange),
+    Swap(Exchange, PathBuf),
+    Survey(PathBuf),
+    Sockets(PathBuf),
+    Sync(PathBuf),
+    Directories {
+        home: PathBuf,
+        diff_id: String,
+    },
+    /// The answer is a series of lengths, each followed by so many bytes. It ends with a zero or an error.
+    Pack(PathBuf),
+}
+
+/// Access to the Engine's layer directories, for one call. All methods block.
+#[derive(Debug)]
+pub struct LayerStore(pub(super) Connection);
+
+impl LayerStore {
+    /// Uses this process's own permissions.
+    pub fn own() -> io::Result<Self> {
+        let (near, far) = UnixStream::pair()?;
+        std::thread::Builder::new().spawn(move || serve(Connection(BufReader::new(far))))?;
+        Ok(Self(Connection(BufReader::new(near))))
+    }
+
+    /// Finds the directory of an exchange's placeholder layer.
+    pub fn find_placeholder(self, exchange: Exchange) -> io::Result<PathBuf> {
+        self.call(&Call::FindPlaceholder(exchange))
+    }
+
+    /// Swaps the container's upper directory with that of the placeholder. If the viewer dies during this call, the
+    /// swap may have happened in spite of the error.
+    pub fn swap(self, exchange: Exchange, placeholder: PathBuf) -> io::Result<()> {
+        self.call(&Call::Swap(exchange, placeholder))
+    }
+
+    /// Runs [`Survey::of`].
+    pub fn survey(self, layer: PathBuf) -> io::Result<Survey> {
+        self.call(&Call::Survey(layer))
+    }
+
+    /// Runs [`sockets`].
+    pub fn sockets(self, layer: PathBuf) -> io::Result<Vec<String>> {
+        self.call(&Call::Sockets(layer))
+    }
+
+    /// Syncs the file system that has this directory.
+    pub fn sync(self, directory: PathBuf) -> io::Result<()> {
+        self.call(&Call::Sync(directory))
+    }
+
+    /// The directories of an exchanged layer and of all layers below it, lowest first. `None` if no exchanged layer in
+    /// `home` has this diff id.
+    pub fn directories(self, home: PathBuf, diff_id: String) -> io::Result<Option<Vec<PathBuf>>> {
+        self.call(&Call::Directories { home, diff_id })
+    }
+
+    /// Reads a layer's directory as an ordinary layer's tar. An incomplete tar ends with an error.
+    pub fn pack(mut self, layer: PathBuf) -> io::Result<impl Read + Send> {
+        self.0.send(&Call::Pack(layer))?;
+        Ok(ChunkReader { store: self, left: 0, has_ended: false })
+    }
+
+    fn call<T: DeserializeOwned>(mut self, call: &Call) -> io::Result<T> {
+        self.0.send(call)?;
+        self.answer()
+    }
+
+    fn answer<T: DeserializeOwned>(&mut self) -> io::Result<T> {
+        self.0.receive::<Result<T, String>>()?.map_err(io::Error::other)
+    }
+}
+
+/// Answers one call.
+pub(super) fn serve(mut worker: Connection) -> io::Result<()> {
+    let worker = &mut worker;
+    match worker.receive()? {
+        Call::FindPlaceholder(exchange) => reply(worker, exchange.find_placeholder()),
+        Call::Swap(exchange, placeholder) => reply(worker, exchange.swap(&placeholder)),
+        Call::Survey(layer) => reply(worker, Survey::of(&layer)),
+        Call::Sockets(layer) => reply(worker, sockets(&layer)),
+        Call::Sync(directory) => reply(worker, sync(&directory)),
+        Call::Directories { home, diff_id } => reply(worker, exchange::directories(&home, &diff_id)),
+        Call::Pack(layer) => {
+            let packed = pack(&layer, BufWriter::with_capacity(CHUNK_BYTES, ChunkWriter(worker)));
+            reply(worker, packed.map(|()| 0))
+        }
+    }
+}
+
+fn reply(worker: &mut Connection, answer: io::Result<impl Serialize>) -> io::Result<()> {
+    worker.send(&answer.map_err(|error| error.to_string()))
+}
+
+fn sync(directory: &Path) -> io::Result<()> {
+    Ok(rustix::fs::syncfs(File::open(directory)?)?)
+}
+
+struct ChunkWriter<'a>(&'a mut Connection);
+
+impl Write for ChunkWriter<'_> {
+    fn write(&mut self, chunk: &[u8]) -> io::Result<usize> {
+        if !chunk.is_empty() {
+            reply(self.0, Ok(chunk.len()))?;
+            self.0.0.get_mut().write_all(chunk)?;
+        }
+        Ok(chunk.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+struct ChunkReader {
+    store: LayerStore,
+    /// The unread bytes of the current chunk.
+    left: usize,
+    has_ended: bool,
+}
+
+impl Read for ChunkReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.left == 0 && !self.has_ended {
+            self.left = self.store.answer()?;
+            self.has_ended = self.left == 0;
+        }
+        let count = self.left.min(buffer.len());
+        self.store.0.0.read_exact(&mut buffer[..count])?;
+        self.left -= count;
+        Ok(count)
+    }
+}

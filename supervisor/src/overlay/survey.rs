@@ -1,0 +1,84 @@
+//! Looks through one layer's directory, which no process may change meanwhile.
+
+use std::io;
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+
+use super::walk;
+use crate::wire::Contents;
+
+/// The maximum number of leftover Unix sockets that the worker lists for the supervisor to delete. This many paths fit
+/// into one frame. If there are more sockets, the supervisor searches for them itself.
+const SOCKETS_MAX: usize = 500;
+
+/// The size of a layer, and the files that would make a tar of it fail.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Survey {
+    /// What a tar of the layer would hold.
+    pub contents: Contents,
+    /// The size of all files without their holes.
+    pub stored_bytes: u64,
+}
+
+impl Survey {
+    /// Surveys a layer's directory.
+    pub fn of(layer: &Path) -> io::Result<Self> {
+        let mut survey = Self::default();
+        walk(layer, |path, entry, kind| -> io::Result<()> {
+            survey.contents.add_name(path);
+            if kind.is_file() {
+                let about = entry.metadata()?;
+                survey.contents.add_file(path, about.len(), about.blocks(), about.nlink());
+                survey.stored_bytes += about.len().min(about.blocks() * 512) / about.nlink().max(1);
+            }
+            Ok(())
+        })?;
+        let disk = rustix::fs::statvfs(layer)?;
+        // The free space includes the blocks reserved for root, because the Engine runs as root.
+        survey.contents.free = Some(disk.f_bfree.saturating_mul(disk.f_frsize));
+        Ok(survey)
+    }
+}
+
+/// Lists the Unix socket files in a container's writable layer, by their paths in the container. Fails if the worker
+/// cannot read the layer. The supervisor must then search the container's whole file system instead.
+///
+/// Nothing runs in the container that could change the layer meanwhile, and links are not followed. The supervisor
+/// checks each path before it removes anything.
+pub fn sockets(layer: &Path) -> io::Result<Vec<String>> {
+    let mut found = Vec::new();
+    walk(layer, |path, _, kind| -> io::Result<()> {
+        if kind.is_socket() {
+            let path = path.to_str().ok_or_else(|| io::Error::other("the name is not UTF-8, as JSON needs it"))?;
+            found.push(format!("/{path}"));
+            if found.len() > SOCKETS_MAX {
+                return Err(io::Error::other("too many sockets to list"));
+            }
+        }
+        Ok(())
+    })?;
+    Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::os::unix::net::UnixListener;
+
+    use super::*;
+
+    #[test]
+    fn sockets_are_found_and_links_are_not_followed() {
+        let elsewhere = tempfile::tempdir().unwrap();
+        let _outside = UnixListener::bind(elsewhere.path().join("outside")).unwrap();
+        let layer = tempfile::tempdir().unwrap();
+        fs::create_dir_all(layer.path().join("a/b")).unwrap();
+        fs::write(layer.path().join("a/file"), "").unwrap();
+        let _inside = UnixListener::bind(layer.path().join("a/b/sock")).unwrap();
+        std::os::unix::fs::symlink(elsewhere.path(), layer.path().join("link")).unwrap();
+        assert_eq!(sockets(layer.path()).unwrap(), ["/a/b/sock"]);
+        assert!(sockets(&layer.path().join("nowhere")).is_err());
+    }
+}

@@ -1,0 +1,80 @@
+"""Whatever a step does to its files, its child sees the same: on this host, on the other store, and from a registry."""
+
+import os
+import random
+from pathlib import Path
+
+import pytest
+from disks import as_root, own_host
+from harness import ADMIN, BUSYBOX, ENGINE
+from make_image import shell
+from registry import ENGINES, running_registry
+
+IMAGE = "longshore-test/random-files:latest"
+PROGRAM = "/usr/bin/python3 -BS /random_files.py"
+SEED = int(os.environ.get("SEED") or random.randrange(10**9))
+CHAINS = 4
+
+
+@pytest.fixture(scope="module")
+def image_tar(tmp_path_factory):
+    """Busybox with this machine's Python, and the modules that `random_files.py` needs."""
+    folder = tmp_path_factory.mktemp("image")
+    modules = 'import random_files, sys; print(*(getattr(it, "__file__", "") for it in sys.modules.values()))'
+    script = f"""
+        mkdir root; cd root
+        container=$(docker create {BUSYBOX} true); docker export $container | tar x; docker rm $container
+        cp {Path(__file__).with_name("random_files.py")} .
+        files="/usr/bin/python3 $(/usr/bin/python3 -BSc '{modules}' | grep -o '/usr/[^ ]*')"
+        for file in $files $(ldd $files 2>/dev/null | grep -o '/[^ :]*' | sort -u); do install -D $file .$file; done
+        chmod 755 .; tar cf ../image.tar ."""
+    shell(script, folder)
+    return folder / "image.tar"
+
+
+def lines(text, kind):
+    return [line for line in text.splitlines() if line.startswith(kind)]
+
+
+def check_chain(user, seed, here, there):
+    """Three exchanged layers move `there`, get one more, and move back. Returns the files of the last layer."""
+
+    def step(name, parent, pool, verb):
+        start = {"from": parent} if parent else {"image": IMAGE}
+        return start | {"name": name, "pool": pool, "fresh": True, "run": f"{PROGRAM} {verb} {seed}-{name}"}
+
+    print(f"SEED={seed}")
+    ended = user.run(
+        step("one", None, here, "change"),
+        step("two", "one", here, "change"),
+        step("three", "two", here, "change"),
+        step("beside", "three", here, "look"),
+        step("moved", "three", there, "look"),
+        step("four", "moved", there, "change") | {"cache": True},
+        step("back", "four", here, "look"),
+    )
+    assert {name: len(it["attempts"]) for name, it in ended.steps.items()} == dict.fromkeys(ended.steps, 1)
+    logs = {name: user.ok("logs", "last", name) for name in ended.steps}
+    assert lines(logs["three"], "file"), logs
+    assert lines(logs["beside"], "holes") == lines(logs["three"], "holes")
+    for child, parent in [("beside", "three"), ("moved", "three"), ("back", "four")]:
+        assert lines(logs[child], "file") == lines(logs[parent], "file"), child
+    return ended.steps["four"]["attempts"][0]["snapshot"], lines(logs["four"], "file")
+
+
+@pytest.mark.parametrize("through", [pytest.param("coordinator", marks=pytest.mark.short), "registry"])
+def test_a_child_sees_its_parents_files_everywhere(user, image_tar, through):
+    with own_host(user, "containerd") as host, running_registry(user.home) as registry:
+        for engine in (ENGINE, host.engine):
+            as_root("docker", "--host", engine, "import", image_tar, IMAGE)
+        flags = ["--registry", f"{registry.upstream}/snapshots"] if through == "registry" else []
+        host.start_worker("--pool", "containerd", *flags)
+        user.worker(ADMIN, "--pool", "overlay2", "--slots", "1", *flags)
+        for seed in range(SEED, SEED + (CHAINS if flags else 2)):
+            pools = ["containerd", "overlay2"][:: 1 if seed % 2 else -1]
+            snapshot, files = check_chain(user, seed, *pools)
+            if flags:
+                pushed = f"{registry.host}/snapshots:{snapshot.removeprefix('longshore/').replace(':', '-')}"
+                run = ["docker", "--host", ENGINES[1], "run", "--rm", "--network", "none", pushed]
+                assert lines(as_root(*run, *PROGRAM.split(), "look"), "file") == files, "with plain Docker"
+        assert any(name.endswith(".local") for name in host.images("longshore/cache"))

@@ -1,0 +1,119 @@
+"""An exchange that is interrupted at any point gives no wrong file, damages no other image, and leaves nothing."""
+
+import json
+import os
+import uuid
+
+import pytest
+from disks import as_root, own_host
+from harness import ADMIN, BUSYBOX, TIMEOUT_S, until
+from holding_proxy import HoldingProxy
+
+STORES = ["overlay2", "containerd"]
+CHECK = "seq 400000 | cmp - /numbers; [ ! -e /bin/yes ]"
+NOT_ROOT = ["setpriv", "--reuid", "61001", "--regid", os.getgid(), "--clear-groups"]
+
+# The Engine has executed the call, and the worker has not got its answer.
+POINTS = {
+    "placeholder loaded": rb"POST \S*/images/load",
+    "swapped": rb"POST \S*/containers/\S*/wait",
+    "named": rb"POST \S*/images/longshore-draft\S*/tag",
+}
+
+
+def pipeline(**keys):
+    parent = {"name": "parent", "cache": True, "run": f"seq 400000 >/numbers; rm /bin/yes # {uuid.uuid4()}"}
+    return [parent | keys, {"from": "parent", "run": CHECK}]
+
+
+def parents_attempts(user):
+    return json.loads(user.ok("--output", "json", "show", "last"))["steps"][0]["attempts"]
+
+
+def run_with_docker(host, image, script):
+    host.docker("run", "--rm", "--network", "none", image, "sh", "-ec", script)
+
+
+def check_host(user, host):
+    """Stops the fleet. All snapshots must be whole, and must take all their files with them."""
+    user.stop()
+    assert host.docker("ps", "--all", "--quiet") == ""
+    assert host.images("longshore-draft") == []
+    snapshots = host.images("longshore/cache")
+    assert any(name.endswith(".local") for name in snapshots)
+    for snapshot in snapshots:
+        run_with_docker(host, snapshot, CHECK)
+    host.docker("rmi", *snapshots)
+    run_with_docker(host, BUSYBOX, "[ ! -e /numbers ]; [ -e /bin/yes ]")
+    host.docker("save", "--output", host.disk.folder / "saved.tar", BUSYBOX)
+    assert host.sizes("numbers") == []
+    assert host.sizes(".longshore-placeholder") == []
+
+
+@pytest.mark.parametrize("store", STORES)
+@pytest.mark.parametrize("fault", ["worker", "engine", "power", "prune"])
+def test_a_fault_at_each_point(user, store, fault):
+    with own_host(user, store) as host, HoldingProxy(host, b"never") as proxy:
+        engine = f"unix://{proxy.server_address}"
+        host.start_worker(engine=engine)
+        for point, call in POINTS.items():
+            print(point)
+            # After this run the worker has passed its trial, which makes the same calls.
+            assert user.run(*pipeline()).outcome() == "passed"
+            proxy.hold(call)
+            user.ok("submit", user.file(*pipeline()))
+            assert proxy.has_held.wait(TIMEOUT_S)
+            if fault == "worker":
+                host.worker.kill()
+                host.worker.wait()
+            elif fault == "engine":
+                host.services("kill", "docker-3")
+                host.services("start", "docker-3")
+            elif fault == "power":
+                as_root("sync", host.disk.path / "worker/records.log")
+                host.cut_power()
+            else:
+                host.docker("system", "prune", "--force")
+                # As `--all` would, which would also take the base image, and no registry has that.
+                host.docker("image", "prune", "--all", "--force", "--filter", "label=longshore.exchanged-above")
+            proxy.release()
+            if fault in ("worker", "power"):
+                host.start_worker(engine=engine)
+            user.ok("watch", "last")
+            if fault == "worker":
+                assert len(parents_attempts(user)) == 1
+        check_host(user, host)
+
+
+@pytest.mark.parametrize("store", STORES)
+def test_two_workers_share_an_engine_and_one_is_not_root(user, store):
+    with own_host(user, store) as host:
+        host.start_worker("--pool", "user", prefix=NOT_ROOT)
+        user.worker(ADMIN, "--docker", host.engine, "--pool", "root", "--slots", "2")
+        steps = []
+        for number, (maker, reader) in enumerate([("user", "root"), ("root", "user")] * 2):
+            parent, child = pipeline(name=f"parent-{number}", pool=maker)
+            steps += [parent, child | {"name": f"child-{number}", "from": parent["name"], "pool": reader}]
+        user.ok("submit", "--watch", user.file(*steps))
+        assert [name.endswith(".local") for name in host.images("longshore/cache")] == [True] * 4
+        check_host(user, host)
+
+
+@pytest.mark.parametrize("store", STORES)
+def test_a_person_gets_an_ordinary_image(user, store):
+    with own_host(user, store) as host:
+        host.start_worker()
+        parent, child = pipeline()
+        above = user.run(parent, child | {"snapshot": "always"}).steps["s"]["attempts"][0]["snapshot"]
+        [exchanged] = host.images("longshore/cache")
+        assert exchanged.endswith(".local")
+        cached = user.run(parent | {"snapshot": "always"}, child).steps["parent"]["attempts"][0]["snapshot"]
+
+        user.stop()
+        saved = host.disk.folder / "saved.tar"
+        host.docker("save", "--output", saved, above, cached)
+        host.docker("rmi", above, *host.images("longshore/cache"))
+        until("the layers are gone", lambda: host.sizes("numbers") == [])
+        host.docker("load", "--input", saved)
+        for image in (above, cached):
+            run_with_docker(host, image, CHECK)

@@ -1,0 +1,103 @@
+//! A placeholder image is a container's image plus one layer that holds only a marker file.
+
+use std::path::Path;
+
+use bollard::models::{ContainerInspectResponse, ImageInspect};
+use bollard::query_parameters::DownloadFromContainerOptionsBuilder;
+use bytes::Bytes;
+use futures_util::TryStreamExt as _;
+use longshore_engine::layers::{Digest, OrdinaryBase};
+use longshore_engine::{EngineError, ImageId};
+use longshore_supervisor::overlay::Exchange;
+use longshore_supervisor::wire::MARKER;
+use uuid::Uuid;
+
+use crate::api::{Api, REMOVE_FILES, errors};
+use crate::images::{exchanged, layered, with_unstarted};
+use crate::layers::load_on_present;
+use crate::parts::Parts;
+use crate::snapshots::Placeholder;
+
+/// A container, its image, and the name of its placeholder image.
+pub(super) struct Subject<'a> {
+    pub(super) container: &'a str,
+    pub(super) inspected: ContainerInspectResponse,
+    pub(super) parent: ImageInspect,
+    pub(super) draft: String,
+}
+
+impl<'a> Subject<'a> {
+    pub(super) async fn inspect(parts: &Parts, container: &'a str) -> Result<Box<Self>, EngineError> {
+        let inspected = parts.api.inspect(container).await?;
+        let parent = parts.snapshots.parent_of(container, &inspected).await?;
+        let draft = parts.snapshots.draft_of_container(inspected.id.as_deref().unwrap_or_default());
+        Ok(Box::new(Self { container, inspected, parent, draft }))
+    }
+}
+
+/// Loads the placeholder image for a running container, and finds the directory of its layer.
+pub(super) async fn create(parts: &Parts, subject: &Subject<'_>) -> Result<Placeholder, EngineError> {
+    let Subject { container, inspected, parent, draft } = subject;
+    let overlay = parts.supervisors.plain_overlay(container, inspected).await?;
+    let unknown = || errors::refused("layers", 400, "the Engine does not list the image's layers".to_owned());
+    let mut layers = layered::diff_ids(parent).filter(|layers| !layers.is_empty()).ok_or_else(unknown)?;
+    let image_layers = layers.len();
+
+    let secret = Uuid::new_v4().simple().to_string();
+    let layer = tar_of(MARKER, &secret);
+    let diff_id = Digest::of(&layer);
+    layers.push(diff_id.clone());
+    let mut settings = parent.config.clone().unwrap_or_default();
+    // A user's image can have the label too. That does no harm as long as no exchanged layer counts as ordinary.
+    if exchanged::base_of(Some(&settings)).is_none_or(|base| base.layers > image_layers) {
+        let id = ImageId(parent.id.clone().unwrap_or_default());
+        exchanged::mark(&mut settings, &OrdinaryBase { id, layers: image_layers });
+    }
+    let config = layered::config(parent, &settings, &layers, &jiff::Timestamp::now().to_string());
+    load_on_present(&parts.api, draft, config, image_layers, layer).await?;
+
+    let exchange = Exchange { overlay, image_layers, secret, diff_id: diff_id.to_string() };
+    let sought = exchange.clone();
+    let directory =
+        parts.supervisors.in_layers(exchange.overlay.home(), |store| store.find_placeholder(sought)).await?;
+    Ok(Placeholder { exchange, directory })
+}
+
+/// Swaps the placeholder's directory with the container's. The container must be idle, and must end before anything
+/// uses the image, because its root is still mounted on the same files.
+pub(super) async fn fill(parts: &Parts, Placeholder { exchange, directory }: Placeholder) -> Result<(), EngineError> {
+    let home = exchange.overlay.home().to_owned();
+    parts.supervisors.in_layers(&home, |store| store.swap(exchange, directory)).await
+}
+
+pub(super) async fn sync(parts: &Parts, home: &Path) -> Result<(), EngineError> {
+    let directory = home.to_owned();
+    parts.supervisors.in_layers(home, |store| store.sync(directory)).await
+}
+
+/// Asks the Engine whether a new container of this image has a file.
+pub(super) async fn has_file(api: &Api, image: &str, name: &str) -> Result<bool, EngineError> {
+    let options = DownloadFromContainerOptionsBuilder::new().path(&format!("/{name}")).build();
+    let look = |api: Api, container: String| async move {
+        let call = api.client().download_from_container(&container, Some(options)).try_for_each(async |_| Ok(()));
+        match api.limited("archive", REMOVE_FILES, call).await {
+            // The Engine gives the same status if somebody has pruned the container.
+            Err(EngineError::Refused { status: 404, .. }) => api.inspect(&container).await.map(|_| false),
+            found => found.map(|()| true),
+        }
+    };
+    with_unstarted(api, image, Vec::new(), look).await
+}
+
+/// A tar with one small file of root's.
+pub(super) fn tar_of(name: &str, content: &str) -> Bytes {
+    let mut header = tar::Header::new_gnu();
+    header.set_entry_type(tar::EntryType::Regular);
+    header.set_mode(0o600);
+    header.set_uid(0);
+    header.set_gid(0);
+    header.set_size(content.len() as u64);
+    let mut tar = tar::Builder::new(Vec::new());
+    let written = tar.append_data(&mut header, name, content.as_bytes()).and_then(|()| tar.into_inner());
+    written.expect("INVARIANT: the name is short and relative").into()
+}

@@ -1,0 +1,233 @@
+//! Makes the snapshot that ends a container.
+//!
+//! ```text
+//! while the step runs    load the placeholder, sync now and then
+//! when it has ended      clean ─▶ swap ─▶ end the container ─▶ sync ─▶ name
+//! ```
+//!
+//! The placeholder image is named after the container. So a second call finds a filled placeholder, even in a restarted
+//! worker, and continues after the swap.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bollard::models::ContainerStateStatusEnum::{DEAD, REMOVING};
+use longshore_engine::{Committed, ContainerName, EngineError, SnapshotForm, SnapshotWay};
+use longshore_protocol::SnapshotId;
+use longshore_supervisor::wire::MARKER;
+
+use super::placeholder::{self, Subject};
+use super::{ordinary, trial};
+use crate::images::{exchanged, sync_by_engine};
+use crate::lifecycle;
+use crate::parts::Parts;
+use crate::snapshots::{self, Placeholder, Prepared, Reach};
+
+/// The pause between two syncs while a step runs. Its child then waits only for what it wrote last.
+const SYNC_EVERY: Duration = Duration::from_secs(1);
+
+/// Prepares an exchange in the background. If that fails, [`seal`] tries again and reports why.
+pub(crate) fn expect(parts: &Arc<Parts>, container: &ContainerName) {
+    let preparation = parts.snapshots.preparation(container.as_str());
+    let Ok(mut prepared) = preparation.prepared.try_lock_owned() else { return };
+    let life = parts.api.life().clone();
+    let parts = Arc::clone(parts);
+    let container = container.clone();
+    tokio::spawn(life.run_until_cancelled_owned(Box::pin(async move {
+        let home = trial::verdict(&parts).await.ok()?.ok()?;
+        let subject = Subject::inspect(&parts, container.as_str()).await.ok()?;
+        if snapshots::needs_flattening(&subject.parent) || preparation.has_ended.is_cancelled() {
+            return None;
+        }
+        prepared.placeholder = Some(prepare(&parts, &subject, &mut prepared).await.ok()?);
+        drop(prepared);
+        preparation.has_ended.run_until_cancelled(keep_syncing(&parts, &home)).await
+    })));
+}
+
+async fn keep_syncing(parts: &Parts, home: &Path) {
+    // One task syncs for all containers, because they share the file system.
+    let _only_one = parts.syncing.lock().await;
+    loop {
+        tokio::time::sleep(SYNC_EVERY).await;
+        if placeholder::sync(parts, home).await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Syncs the Engine's disk, even if the viewer has failed.
+async fn sync(parts: &Parts) -> Result<(), EngineError> {
+    match trial::verdict(parts).await? {
+        Ok(home) => match placeholder::sync(parts, &home).await {
+            // Only a failure to reach the layers. The Engine would not report a failure of the disk.
+            Err(EngineError::Refused { operation: "supervise", .. }) => sync_by_engine(&parts.api).await,
+            synced => synced,
+        },
+        Err(_) => sync_by_engine(&parts.api).await,
+    }
+}
+
+/// Takes the container's placeholder, or creates one. The container's files must not have been swapped.
+async fn prepare(parts: &Parts, subject: &Subject<'_>, prepared: &mut Prepared) -> Result<Placeholder, EngineError> {
+    if let Some(placeholder) = prepared.placeholder.take() {
+        return Ok(placeholder);
+    }
+    prepared.image = Some(subject.draft.clone());
+    parts.snapshots.remove_image(&subject.draft).await?;
+    let created = Box::pin(placeholder::create(parts, subject)).await;
+    if created.is_err() {
+        // The containerd store keeps an image that it could not unpack.
+        parts.snapshots.remove_image(&subject.draft).await?;
+    }
+    created
+}
+
+pub(crate) async fn seal(
+    parts: &Parts,
+    container: &ContainerName,
+    snapshot: &SnapshotId,
+    form: SnapshotForm,
+    scratch: &Path,
+) -> Result<Committed, EngineError> {
+    let subject = Box::pin(Subject::inspect(parts, container.as_str())).await?;
+    let preparation = parts.snapshots.preparation(container.as_str());
+    let mut prepared = preparation.prepared.lock().await;
+    preparation.has_ended.cancel();
+    // A name that has had an ordinary image keeps one, because a person or a released worker may rely on it.
+    let is_replacing = snapshot.is_cached() && parts.snapshots.image_id(snapshot.as_str()).await?.is_some();
+    let form = if is_replacing { SnapshotForm::Ordinary } else { form };
+    let mut seal = Seal { parts, container, subject: &subject, prepared: &mut prepared, snapshot, form, scratch };
+    if seal.prepared.placeholder.is_none() && Box::pin(seal.is_filled()).await? {
+        return Box::pin(seal.finish(None)).await;
+    }
+    snapshots::check_idle(&parts.supervisors, container, &subject.inspected).await?;
+    if let Some(way) = Box::pin(seal.why_commit()).await? {
+        return Box::pin(seal.commit(way)).await;
+    }
+    match Box::pin(seal.swap()).await {
+        Ok(bytes) => Box::pin(seal.finish(Some(bytes))).await,
+        Err(error @ (EngineError::Unreachable { .. } | EngineError::ReservedNames { .. })) => Err(error),
+        Err(_) if Box::pin(seal.is_filled()).await? => Box::pin(seal.finish(None)).await,
+        Err(error) => {
+            tracing::info!(%container, %error, "cannot exchange a container's layer, and commits it");
+            // Without its placeholder, a swap that got no answer cannot happen during the commit.
+            parts.snapshots.remove_image(&subject.draft).await?;
+            Box::pin(seal.commit(SnapshotWay::CommitAfterFailure)).await
+        }
+    }
+}
+
+struct Seal<'a> {
+    parts: &'a Parts,
+    container: &'a ContainerName,
+    subject: &'a Subject<'a>,
+    prepared: &'a mut Prepared,
+    snapshot: &'a SnapshotId,
+    form: SnapshotForm,
+    scratch: &'a Path,
+}
+
+impl Seal<'_> {
+    /// Whether the container's files are already in its placeholder image.
+    async fn is_filled(&mut self) -> Result<bool, EngineError> {
+        let draft = &self.subject.draft;
+        if self.parts.api.inspect_image(draft).await?.is_none() {
+            return Ok(false);
+        }
+        self.prepared.image = Some(draft.clone());
+        Ok(!placeholder::has_file(&self.parts.api, draft, MARKER).await?)
+    }
+
+    async fn why_commit(&self) -> Result<Option<SnapshotWay>, EngineError> {
+        let parent = &self.subject.parent;
+        Ok(if self.parts.supervisors.duty().is_some_and(|duty| !duty.exchanges) {
+            Some(SnapshotWay::CommitConfigured)
+        } else if snapshots::needs_flattening(parent)
+            || self.form == SnapshotForm::Ordinary && exchanged::base_of(parent.config.as_ref()).is_none()
+        {
+            Some(SnapshotWay::Ordinary)
+        } else if self.prepared.placeholder.is_none() && trial::verdict(self.parts).await?.is_err() {
+            Some(SnapshotWay::CommitUnsupported)
+        } else {
+            None
+        })
+    }
+
+    async fn commit(&self, way: SnapshotWay) -> Result<Committed, EngineError> {
+        let Self { parts, container, snapshot, .. } = *self;
+        // A commit ignores sockets: if a step replaced a file by a socket, the old file would be in the snapshot.
+        if parts.supervisors.is_running(container).await.is_some()
+            && let Err(error) = parts.supervisors.clean(container).await
+        {
+            tracing::debug!(%container, %error, "cannot clean a container before its commit");
+        }
+        // A running container shows its old files even after a swap. A stopped one shows the marker, and is refused.
+        if way == SnapshotWay::CommitAfterFailure {
+            Box::pin(lifecycle::stop_idle(parts, container)).await?;
+        }
+        let inspected = self.subject.inspected.clone();
+        match parts.snapshots.commit_files(&parts.supervisors, container, inspected, snapshot, self.form).await {
+            // An earlier call has finished the exchange, but its caller did not learn that.
+            Err(EngineError::Exchanged { .. }) if parts.api.inspect_image(snapshot.as_str()).await?.is_some() => {
+                Ok(Committed { bytes: self.size_of(snapshot.as_str()).await, note: None, way: SnapshotWay::Exchange })
+            }
+            committed => Ok(Committed { way, ..committed? }),
+        }
+    }
+
+    /// Moves the container's files into its placeholder, and returns their size.
+    async fn swap(&mut self) -> Result<u64, EngineError> {
+        let Self { parts, container, .. } = *self;
+        let placeholder = prepare(parts, self.subject, self.prepared).await?;
+        let overlay = &placeholder.exchange.overlay;
+        let [surveyed, searched] = [overlay.upper(); 2].map(Path::to_owned);
+        let clean = async {
+            let sockets = parts.supervisors.in_layers(overlay.home(), |store| store.sockets(searched)).await;
+            parts.supervisors.clean_listed(container, sockets.ok()).await
+        };
+        let survey = parts.supervisors.in_layers(overlay.home(), |store| store.survey(surveyed));
+        let (survey, cleaned, synced) = tokio::join!(survey, clean, placeholder::sync(parts, overlay.home()));
+        let survey = cleaned.and(synced).and(survey)?;
+        // The verdict of a step must not depend on whether its files ever leave this host.
+        snapshots::check_names(&survey.contents, container)?;
+        placeholder::fill(parts, placeholder).await?;
+        Ok(survey.stored_bytes)
+    }
+
+    /// Ends the container, and publishes the filled placeholder. `bytes` is its size, if that is known.
+    async fn finish(&mut self, bytes: Option<u64>) -> Result<Committed, EngineError> {
+        let Self { parts, container, snapshot, .. } = *self;
+        let draft = &self.subject.draft;
+        let gone = || EngineError::Gone { name: container.to_string() };
+        // A removal of the container that began before the swap would go on deleting the files in their new place.
+        let state = parts.api.inspect(container.as_str()).await?.state.unwrap_or_default();
+        if matches!(state.status, Some(REMOVING | DEAD)) {
+            return Err(gone());
+        }
+        Box::pin(lifecycle::stop_idle(parts, container)).await?;
+        let bytes = if bytes.is_some() { bytes } else { self.size_of(draft).await };
+        let way = match self.form {
+            SnapshotForm::Fastest => {
+                Box::pin(sync(parts)).await?;
+                Box::pin(parts.snapshots.give_name(draft, snapshot, Reach::ThisEngine)).await?;
+                SnapshotWay::Exchange
+            }
+            SnapshotForm::Ordinary => {
+                let image = parts.images.find(draft).await?.ok_or_else(gone)?;
+                Box::pin(ordinary::copy(parts, &image, snapshot, self.scratch)).await?;
+                SnapshotWay::Ordinary
+            }
+        };
+        // Removing a name makes the Engine sync its list of names. After a failure, the name goes with the container.
+        if parts.snapshots.remove_image(draft).await.is_ok() {
+            self.prepared.image = None;
+        }
+        Ok(Committed { bytes, note: None, way })
+    }
+
+    async fn size_of(&self, image: &str) -> Option<u64> {
+        Box::pin(ordinary::top_layer_bytes(self.parts, image)).await
+    }
+}

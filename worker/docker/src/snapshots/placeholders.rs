@@ -1,0 +1,34 @@
+//! Keeps track of the placeholder images that wait for the files of containers.
+
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use longshore_supervisor::overlay::Exchange;
+use tokio::sync::Mutex;
+use tokio_util::sync::CancellationToken;
+
+/// A placeholder image whose layer still has its marker.
+pub(crate) struct Placeholder {
+    pub(crate) exchange: Exchange,
+    pub(crate) directory: PathBuf,
+}
+
+/// What has been prepared for one container's snapshot.
+#[derive(Default)]
+pub(crate) struct Prepared {
+    /// The name of the placeholder image, while the Engine might have it.
+    pub(crate) image: Option<String>,
+    pub(crate) placeholder: Option<Placeholder>,
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct Preparation {
+    /// Locked while the placeholder is loaded or filled.
+    pub(crate) prepared: Arc<Mutex<Prepared>>,
+    /// Cancelled when the container writes nothing more.
+    pub(crate) has_ended: CancellationToken,
+}
+
+/// The preparations, by the name of their container.
+pub(super) type Preparations = Arc<parking_lot::Mutex<HashMap<String, Preparation>>>;
