@@ -209,8 +209,9 @@ worker:
   # `docker.dataRoot`.
   reuseContainers: false
   # With `auto`, a snapshot keeps its container's directory instead of copying it, which saves seconds for each large
-  # layer. The worker then mounts the Engine's directories writable, and gets `CAP_SYS_ADMIN`, `CAP_CHOWN` and
-  # `CAP_FOWNER`. This setting needs `hostPID` and `docker.dataRoot`. With `commit`, the worker uses `docker commit`.
+  # layer. The worker then mounts the Engine's directories writable, and gets `CAP_SYS_ADMIN` and the
+  # capabilities to create any file. This setting needs `hostPID` and `docker.dataRoot`. With `commit`, the worker
+  # uses `docker commit`.
   snapshots: commit
   # A directory on the node for the worker's id, records and buffered log output. A restarted worker adopts its steps
   # from there.

@@ -44,7 +44,7 @@ pub enum Capability {
     SourceUpdates,
     /// The worker follows a pull policy. Since 0.4.0.
     Pull,
-    /// The worker finds the snapshots on its Engine that have exchanged layers. Since 0.4.0.
+    /// The worker knows snapshots with exchanged layers, on its Engine and in transfers. Since 0.4.0.
     ExchangedLayers,
     /// A capability from a later version. No worker of this version has it.
     #[serde(other)]

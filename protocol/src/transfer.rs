@@ -27,6 +27,9 @@ pub struct Push {
     pub base: String,
     /// Whether the layers of `base` must be pushed too. Most hosts have them, or pull them.
     pub whole: bool,
+    /// Whether exchanged layers may stay exchanged layers, which move faster than ordinary ones.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_exchange: bool,
 }
 
 /// Asks a worker to load a pushed snapshot into its Docker Engine. It fetches only the layers that the Engine lacks.
@@ -54,6 +57,9 @@ pub enum Location {
         manifest: BlobHash,
         /// The blobs that the manifest names: configuration and layers.
         parts: Vec<BlobHash>,
+        /// Whether only a worker that exchanges layers can fetch these.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        exchanged: bool,
     },
     /// The snapshot is in an OCI registry.
     Registry {
@@ -63,10 +69,15 @@ pub enum Location {
 }
 
 impl Location {
+    /// Whether only a worker that exchanges layers can fetch the snapshot from here.
+    pub fn is_exchanged(&self) -> bool {
+        matches!(self, Self::Blobs { exchanged: true, .. })
+    }
+
     /// The blobs that the pushed snapshot needs in the coordinator's blob store.
     pub fn blobs(&self) -> Vec<BlobHash> {
         match self {
-            Self::Blobs { manifest, parts } => parts.iter().chain([manifest]).cloned().collect(),
+            Self::Blobs { manifest, parts, .. } => parts.iter().chain([manifest]).cloned().collect(),
             Self::Registry { .. } => Vec::new(),
         }
     }

@@ -12,6 +12,7 @@ from pathlib import Path
 from harness import ADMIN, AS_ROOT, BINARY, ROOT, until
 
 SCRIPTS = ROOT / "scripts"
+NOT_ROOT = ["setpriv", "--reuid", "61001", "--regid", os.getgid(), "--clear-groups"]
 
 
 def as_root(*command):

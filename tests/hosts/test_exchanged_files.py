@@ -5,7 +5,7 @@ import random
 from pathlib import Path
 
 import pytest
-from disks import as_root, own_host
+from disks import NOT_ROOT, as_root, own_host
 from harness import ADMIN, BUSYBOX, ENGINE
 from make_image import shell
 from registry import ENGINES, running_registry
@@ -36,7 +36,7 @@ def lines(text, kind):
     return [line for line in text.splitlines() if line.startswith(kind)]
 
 
-def check_chain(user, seed, here, there):
+def check_chain(user, seed, here, there, moves_holes):
     """Three exchanged layers move `there`, get one more, and move back. Returns the files of the last layer."""
 
     def step(name, parent, pool, verb):
@@ -56,9 +56,10 @@ def check_chain(user, seed, here, there):
     assert {name: len(it["attempts"]) for name, it in ended.steps.items()} == dict.fromkeys(ended.steps, 1)
     logs = {name: user.ok("logs", "last", name) for name in ended.steps}
     assert lines(logs["three"], "file"), logs
-    assert lines(logs["beside"], "holes") == lines(logs["three"], "holes")
     for child, parent in [("beside", "three"), ("moved", "three"), ("back", "four")]:
         assert lines(logs[child], "file") == lines(logs[parent], "file"), child
+        if moves_holes or child == "beside":
+            assert lines(logs[child], "holes") == lines(logs[parent], "holes"), child
     return ended.steps["four"]["attempts"][0]["snapshot"], lines(logs["four"], "file")
 
 
@@ -68,11 +69,11 @@ def test_a_child_sees_its_parents_files_everywhere(user, image_tar, through):
         for engine in (ENGINE, host.engine):
             as_root("docker", "--host", engine, "import", image_tar, IMAGE)
         flags = ["--registry", f"{registry.upstream}/snapshots"] if through == "registry" else []
-        host.start_worker("--pool", "containerd", *flags)
+        host.start_worker("--pool", "containerd", *flags, prefix=NOT_ROOT)
         user.worker(ADMIN, "--pool", "overlay2", "--slots", "1", *flags)
         for seed in range(SEED, SEED + (CHAINS if flags else 2)):
             pools = ["containerd", "overlay2"][:: 1 if seed % 2 else -1]
-            snapshot, files = check_chain(user, seed, *pools)
+            snapshot, files = check_chain(user, seed, *pools, moves_holes=not flags)
             if flags:
                 pushed = f"{registry.host}/snapshots:{snapshot.removeprefix('longshore/').replace(':', '-')}"
                 run = ["docker", "--host", ENGINES[1], "run", "--rm", "--network", "none", pushed]

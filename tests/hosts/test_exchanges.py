@@ -1,17 +1,15 @@
 """An exchange that is interrupted at any point gives no wrong file, damages no other image, and leaves nothing."""
 
 import json
-import os
 import uuid
 
 import pytest
-from disks import as_root, own_host
+from disks import NOT_ROOT, as_root, own_host
 from harness import ADMIN, BUSYBOX, TIMEOUT_S, until
 from holding_proxy import HoldingProxy
 
 STORES = ["overlay2", "containerd"]
 CHECK = "seq 400000 | cmp - /numbers; [ ! -e /bin/yes ]"
-NOT_ROOT = ["setpriv", "--reuid", "61001", "--regid", os.getgid(), "--clear-groups"]
 
 # The Engine has executed the call, and the worker has not got its answer.
 POINTS = {
@@ -23,7 +21,7 @@ POINTS = {
 
 def pipeline(**keys):
     parent = {"name": "parent", "cache": True, "run": f"seq 400000 >/numbers; rm /bin/yes # {uuid.uuid4()}"}
-    return [parent | keys, {"from": "parent", "run": CHECK}]
+    return [parent | keys, {"from": "parent", "pool": "default", "run": CHECK}]
 
 
 def parents_attempts(user):
@@ -32,6 +30,18 @@ def parents_attempts(user):
 
 def run_with_docker(host, image, script):
     host.docker("run", "--rm", "--network", "none", image, "sh", "-ec", script)
+
+
+def check_saved(user, host, *images):
+    """Stops the fleet. The images must be whole after `docker save` and `load`."""
+    user.stop()
+    saved = host.disk.folder / "saved.tar"
+    host.docker("save", "--output", saved, *images)
+    host.docker("rmi", *{*images, *host.images("longshore/cache")})
+    until("the layers are gone", lambda: host.sizes("numbers") == [])
+    host.docker("load", "--input", saved)
+    for image in images:
+        run_with_docker(host, image, CHECK)
 
 
 def check_host(user, host):
@@ -52,16 +62,21 @@ def check_host(user, host):
 
 @pytest.mark.parametrize("store", STORES)
 @pytest.mark.parametrize("fault", ["worker", "engine", "power", "prune"])
-def test_a_fault_at_each_point(user, store, fault):
+@pytest.mark.parametrize("layer", ["own", "received"])
+def test_a_fault_at_each_point(user, store, fault, layer):
+    keys = {"pool": "sender"} if layer == "received" else {}
     with own_host(user, store) as host, HoldingProxy(host, b"never") as proxy:
         engine = f"unix://{proxy.server_address}"
         host.start_worker(engine=engine)
+        user.worker(ADMIN, "--pool", "sender")
         for point, call in POINTS.items():
+            if (layer, point) == ("received", "swapped"):
+                continue
             print(point)
             # After this run the worker has passed its trial, which makes the same calls.
-            assert user.run(*pipeline()).outcome() == "passed"
+            assert user.run(*pipeline(**keys)).outcome() == "passed"
             proxy.hold(call)
-            user.ok("submit", user.file(*pipeline()))
+            user.ok("submit", user.file(*pipeline(**keys)))
             assert proxy.has_held.wait(TIMEOUT_S)
             if fault == "worker":
                 host.worker.kill()
@@ -108,12 +123,24 @@ def test_a_person_gets_an_ordinary_image(user, store):
         [exchanged] = host.images("longshore/cache")
         assert exchanged.endswith(".local")
         cached = user.run(parent | {"snapshot": "always"}, child).steps["parent"]["attempts"][0]["snapshot"]
+        check_saved(user, host, above, cached)
 
-        user.stop()
-        saved = host.disk.folder / "saved.tar"
-        host.docker("save", "--output", saved, above, cached)
-        host.docker("rmi", above, *host.images("longshore/cache"))
-        until("the layers are gone", lambda: host.sizes("numbers") == [])
-        host.docker("load", "--input", saved)
-        for image in (above, cached):
-            run_with_docker(host, image, CHECK)
+
+@pytest.mark.parametrize("store", STORES)
+def test_a_host_that_commits_gets_ordinary_layers(user, store):
+    with own_host(user, store) as host:
+        host.start_worker("--snapshots", "commit")
+        user.worker(ADMIN, "--pool", "sender")
+        assert user.run(*pipeline(pool="sender")).outcome() == "passed"
+        assert host.images("longshore/cache") == [it["snapshot"] for it in parents_attempts(user)]
+
+
+@pytest.mark.parametrize("store", STORES)
+def test_a_person_gets_an_ordinary_image_above_a_received_layer(user, store):
+    with own_host(user, store) as host:
+        host.start_worker()
+        user.worker(ADMIN, "--pool", "sender")
+        parent, child = pipeline(pool="sender")
+        above = user.run(parent, child | {"snapshot": "always"}).steps["s"]["attempts"][0]["snapshot"]
+        assert [name.endswith(".local") for name in host.images("longshore/cache")] == [True]
+        check_saved(user, host, above)

@@ -6,7 +6,7 @@ import shutil
 import socket
 
 import pytest
-from disks import as_root, loop_disk, own_host
+from disks import NOT_ROOT, as_root, loop_disk, own_host
 from harness import ADMIN, AS_ROOT, BUSYBOX, TIMEOUT_S, until
 from holding_proxy import HoldingProxy
 from registry import running_registry, small_layer
@@ -24,7 +24,7 @@ def prefix_of(worker, host):
     hide_data = f'mount -t tmpfs none {host.disk.path}/data && exec "$@"'
     return {
         "root": [],
-        "user": ["setpriv", "--reuid", "61001", "--regid", os.getgid(), "--clear-groups"],
+        "user": NOT_ROOT,
         "blind": ["unshare", "--mount", "sh", "-c", hide_data, "sh"],
     }[worker]
 

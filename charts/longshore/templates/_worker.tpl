@@ -126,7 +126,7 @@ spec:
         runAsUser: 0
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true
-        capabilities: {drop: [ALL], add: [DAC_OVERRIDE{{ if or $worker.reuseContainers $exchanges }}, SYS_ADMIN{{ end }}{{ if $exchanges }}, CHOWN, FOWNER{{ end }}]}
+        capabilities: {drop: [ALL], add: [DAC_OVERRIDE{{ if or $worker.reuseContainers $exchanges }}, SYS_ADMIN{{ end }}{{ if $exchanges }}, CHOWN, FOWNER, FSETID, MKNOD, SETFCAP{{ end }}]}
       volumeMounts:
         # The socket's directory, since a restarted Engine makes a new socket. Not at its path on the node: /var/run is
         # a link to /run, and would cover what Kubernetes mounts there. A socket works on a read-only mount.

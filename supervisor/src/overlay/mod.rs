@@ -6,21 +6,26 @@
 //! without permission to read these directories delegates this work to a [`viewer`].
 //!
 //! A [`LayerStore`] makes snapshots of the same directories: `survey` measures the upper one, `exchange` turns it into
-//! an image's layer, and `pack` writes a layer as a tar.
+//! an image's layer, and a `record` finds that again. `tree` reads a layer, which `pack` writes as a tar. `dump` and
+//! `restore` move it to another worker.
 //!
-//! This code blocks, and never follows symbolic links. Only `exchange` writes. No command may be running in the
+//! This code blocks, and never follows symbolic links. Only `exchange` starts writes. No command may be running in the
 //! container. After any error the container cannot be reset.
 
 mod baseline;
 mod connection;
 mod diff;
+mod dump;
 mod entry;
 mod exchange;
 mod image;
 mod mount;
 mod pack;
+mod record;
+mod restore;
 mod store;
 mod survey;
+mod tree;
 mod unfit;
 pub mod viewer;
 
@@ -30,9 +35,10 @@ use std::path::{Path, PathBuf};
 
 pub use self::baseline::Baseline;
 pub use self::diff::Difference;
-pub use self::exchange::Exchange;
+pub use self::exchange::{Exchange, PlaceholderLayer};
 pub use self::mount::{Overlay, sees_trusted_attributes};
-pub use self::store::LayerStore;
+pub use self::record::{LayerIds, Located};
+pub use self::store::{LayerFormat, LayerStore};
 pub use self::survey::{Survey, sockets};
 pub use self::unfit::{Obstacle, Unfit};
 

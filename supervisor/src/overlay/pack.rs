@@ -1,146 +1,69 @@
-//! Writes a layer's directory as the tar of an ordinary OCI layer. Equal files give equal bytes.
-//!
-//! The files come from an untrusted step, but no process can change them any more. Only what `lstat` has shown to be a
-//! directory or a regular file is opened.
+//! Writes a layer's directory as the tar of an ordinary OCI layer.
 
-use std::collections::HashMap;
-use std::collections::hash_map::Entry;
 use std::ffi::OsString;
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read as _, Write};
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
 
 use tar::{Builder, EntryType, Header};
 
+use super::tree::{self, Archive, LayerFile, OPAQUE};
 use crate::attributes::Attributes;
-use crate::wire::Contents;
 
-/// The kernel's limit for the list of a file's attribute names, and for each value.
-const ATTRIBUTE_BYTES_MAX: usize = 64 * 1024;
-
-const OPAQUE: &[u8] = b"trusted.overlay.opaque";
+/// A directory with this attribute comes after its files, or they would inherit its ACL when they are unpacked.
 const DEFAULT_ACL: &[u8] = b"system.posix_acl_default";
 
-/// With these attributes, a file's content is somewhere in a lower layer.
-const INDIRECT: [&[u8]; 2] = [b"trusted.overlay.redirect", b"trusted.overlay.metacopy"];
-
 pub(super) fn pack(layer: &Path, out: impl Write) -> io::Result<()> {
-    let buffer = vec![0; ATTRIBUTE_BYTES_MAX];
-    let mut packer = Packer { layer, tar: Builder::new(out), todo: Vec::new(), linked: HashMap::new(), buffer };
-    packer.enter(Path::new(""))?;
-    while let Some(next) = packer.todo.pop() {
-        match next {
-            Todo::Visit(path) => packer.visit(path)?,
-            Todo::Write(file) => packer.write(&file)?,
+    let mut tar = Tar(Builder::new(out));
+    tree::read(layer, &mut tar)?;
+    tar.0.into_inner()?.flush()
+}
+
+struct Tar<W: Write>(Builder<W>);
+
+impl<W: Write> Archive for Tar<W> {
+    fn add(&mut self, file: &LayerFile) -> io::Result<()> {
+        if file.is_whiteout() {
+            let name = file.path.file_name().unwrap_or_default();
+            return self.write_whiteout(&file.path.with_file_name(OsString::from_iter([".wh.".as_ref(), name])));
         }
-    }
-    packer.tar.into_inner()?.flush()
-}
-
-struct Packer<'a, W: Write> {
-    layer: &'a Path,
-    tar: Builder<W>,
-    /// A stack, because a step chooses the depth of the tree.
-    todo: Vec<Todo>,
-    /// The first path of each inode that has several.
-    linked: HashMap<u64, PathBuf>,
-    buffer: Vec<u8>,
-}
-
-enum Todo {
-    Visit(PathBuf),
-    Write(Box<LayerFile>),
-}
-
-struct LayerFile {
-    path: PathBuf,
-    about: Metadata,
-    attributes: Attributes,
-}
-
-impl<W: Write> Packer<'_, W> {
-    fn enter(&mut self, directory: &Path) -> io::Result<()> {
-        let names = fs::read_dir(self.layer.join(directory))?.map(|entry| Ok(entry?.file_name()));
-        let mut names = names.collect::<io::Result<Vec<_>>>()?;
-        names.sort_unstable();
-        self.todo.extend(names.into_iter().rev().map(|name| Todo::Visit(directory.join(name))));
+        if !file.attributes.contains_key(DEFAULT_ACL) {
+            self.write(file)?;
+        }
+        if file.about.is_dir() && file.attributes.get(OPAQUE).is_some_and(|value| value == b"y") {
+            self.write_whiteout(&file.path.join(".wh..wh..opq"))?;
+        }
         Ok(())
     }
 
-    fn visit(&mut self, path: PathBuf) -> io::Result<()> {
-        let on_host = self.layer.join(&path);
-        let about = fs::symlink_metadata(&on_host)?;
-        let name = path.file_name().unwrap_or_default();
-        if about.file_type().is_char_device() && about.rdev() == 0 {
-            return self.write_whiteout(&path.with_file_name(OsString::from_iter([".wh.".as_ref(), name])));
-        }
-        let attributes = self.attributes(&on_host)?;
-        if Contents::is_reserved(name.as_bytes()) || INDIRECT.iter().any(|name| attributes.contains_key(*name)) {
-            return Err(io::Error::other(format!("a layer's tar cannot hold /{}", path.display())));
-        }
-        if !about.is_dir() {
-            return self.write(&LayerFile { path, about, attributes });
-        }
-        let is_opaque = attributes.get(OPAQUE).is_some_and(|value| value == b"y");
-        let directory = LayerFile { path: path.clone(), about, attributes };
-        if directory.attributes.contains_key(DEFAULT_ACL) {
-            // Write the directory after its files, or they would inherit its ACL when they are unpacked.
-            self.todo.push(Todo::Write(Box::new(directory)));
-        } else {
-            self.write(&directory)?;
-        }
-        if is_opaque {
-            self.write_whiteout(&path.join(".wh..wh..opq"))?;
-        }
-        self.enter(&path)
+    fn leave(&mut self, directory: &LayerFile) -> io::Result<()> {
+        if directory.attributes.contains_key(DEFAULT_ACL) { self.write(directory) } else { Ok(()) }
     }
+}
 
+impl<W: Write> Tar<W> {
     fn write_whiteout(&mut self, path: &Path) -> io::Result<()> {
-        TarEntry::new(path, EntryType::Regular).append(&mut self.tar, io::empty())
+        TarEntry::new(path, EntryType::Regular).append(&mut self.0, io::empty())
     }
 
-    fn write(&mut self, LayerFile { path, about, attributes }: &LayerFile) -> io::Result<()> {
+    fn write(&mut self, LayerFile { path, on_host, about, attributes, link_to }: &LayerFile) -> io::Result<()> {
         let Some(kind) = entry_type(about) else { return Ok(()) };
         let mut entry = TarEntry::new(path, kind);
         entry.describe(about, attributes)?;
-        if let Some(first) = self.earlier_link(path, about) {
+        if let Some(first) = link_to {
             entry.header.set_entry_type(EntryType::Link);
-            entry.link_to(&first);
+            entry.link_to(first);
         } else if about.is_symlink() {
-            entry.link_to(&fs::read_link(self.layer.join(path))?);
+            entry.link_to(&fs::read_link(on_host)?);
         } else if about.is_file() {
             entry.header.set_size(about.len());
-            let mut content = File::open(self.layer.join(path))?.take(about.len());
-            entry.append(&mut self.tar, &mut content)?;
+            let mut content = File::open(on_host)?.take(about.len());
+            entry.append(&mut self.0, &mut content)?;
             return if content.limit() == 0 { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) };
         }
-        entry.append(&mut self.tar, io::empty())
-    }
-
-    fn earlier_link(&mut self, path: &Path, about: &Metadata) -> Option<PathBuf> {
-        if about.is_dir() || about.nlink() == 1 {
-            return None;
-        }
-        match self.linked.entry(about.ino()) {
-            Entry::Occupied(first) => Some(first.get().clone()),
-            Entry::Vacant(first) => {
-                first.insert(path.to_owned());
-                None
-            }
-        }
-    }
-
-    fn attributes(&mut self, path: &Path) -> io::Result<Attributes> {
-        let length = rustix::fs::llistxattr(path, &mut self.buffer[..])?;
-        let names = self.buffer[..length].to_vec();
-        let mut attributes = Attributes::new();
-        for name in names.split(|byte| *byte == 0).filter(|name| !name.is_empty()) {
-            let length = rustix::fs::lgetxattr(path, name, &mut self.buffer[..])?;
-            attributes.insert(name.to_vec(), self.buffer[..length].to_vec());
-        }
-        Ok(attributes)
+        entry.append(&mut self.0, io::empty())
     }
 }
 
@@ -193,7 +116,8 @@ impl TarEntry {
             }
         }
         for (name, value) in attributes {
-            if let Some(name) = str::from_utf8(name).ok().filter(|name| travels(name)) {
+            // The key of a PAX record ends at `=`.
+            if let Some(name) = str::from_utf8(name).ok().filter(|it| name != OPAQUE && !it.contains('=')) {
                 self.records.push((format!("SCHILY.xattr.{name}"), value.clone()));
             }
         }
@@ -213,11 +137,4 @@ fn fill(field: &mut [u8], key: &str, path: &Path) -> Option<(String, Vec<u8>)> {
     let fits = bytes.len().min(field.len());
     field[..fits].copy_from_slice(&bytes[..fits]);
     (fits < bytes.len()).then(|| (key.to_owned(), bytes.to_vec()))
-}
-
-/// Whether an attribute belongs into the tar. The host's own attributes do not, a rootless Engine would obey
-/// `user.overlay.`, and the key of a PAX record ends at `=`.
-fn travels(name: &str) -> bool {
-    let is_steps = ["user.", "system.posix_acl_", "security.capability"].iter().any(|start| name.starts_with(start));
-    is_steps && !name.starts_with("user.overlay.") && !name.contains('=')
 }

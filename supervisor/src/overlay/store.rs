@@ -3,6 +3,7 @@
 
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Write};
+use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
@@ -10,12 +11,23 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::connection::Connection;
-use super::exchange::{self, Exchange};
+use super::dump::dump;
+use super::exchange::{Exchange, PlaceholderLayer};
 use super::pack::pack;
+use super::record::{self, Located};
 use super::survey::{Survey, sockets};
 
-/// The size of the chunks in which a tar is sent. Larger ones would not fit into a socket's buffer.
+/// The size of the chunks in which a layer is sent. Larger ones would not fit into a socket's buffer.
 const CHUNK_BYTES: usize = 128 * 1024;
+
+/// The kind of archive that holds a layer's files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum LayerFormat {
+    /// An ordinary OCI layer, which every Engine loads.
+    Tar,
+    /// An exact copy of the directory, which only a worker that exchanges layers can restore.
+    Dump,
+}
 
 #[derive(Serialize, Deserialize)]
 enum Call {
@@ -24,12 +36,13 @@ enum Call {
     Survey(PathBuf),
     Sockets(PathBuf),
     Sync(PathBuf),
-    Directories {
-        home: PathBuf,
-        diff_id: String,
-    },
+    Locate(PathBuf, Vec<String>),
+    FindCopies(PathBuf, Vec<String>),
+    /// The dump follows the call.
+    Restore(PlaceholderLayer, PathBuf),
+    Complete(PlaceholderLayer, PathBuf),
     /// The answer is a series of lengths, each followed by so many bytes. It ends with a zero or an error.
-    Pack(PathBuf),
+    Pack(PathBuf, LayerFormat),
 }
 
 /// Access to the Engine's layer directories, for one call. All methods block.
@@ -70,15 +83,40 @@ impl LayerStore {
         self.call(&Call::Sync(directory))
     }
 
-    /// The directories of an exchanged layer and of all layers below it, lowest first. `None` if no exchanged layer in
-    /// `home` has this diff id.
-    pub fn directories(self, home: PathBuf, diff_id: String) -> io::Result<Option<Vec<PathBuf>>> {
-        self.call(&Call::Directories { home, diff_id })
+    /// Finds the layers of an image in `home`. Only exchanged layers are certain to be found.
+    pub fn locate(self, home: PathBuf, diff_ids: Vec<String>) -> io::Result<Vec<Option<Located>>> {
+        self.call(&Call::Locate(home, diff_ids))
     }
 
-    /// Reads a layer's directory as an ordinary layer's tar. An incomplete tar ends with an error.
-    pub fn pack(mut self, layer: PathBuf) -> io::Result<impl Read + Send> {
-        self.0.send(&Call::Pack(layer))?;
+    /// The diff ids of the highest stack of layers that are copies of the first `origins`, lowest first.
+    pub fn find_copies(self, home: PathBuf, origins: Vec<String>) -> io::Result<Vec<String>> {
+        self.call(&Call::FindCopies(home, origins))
+    }
+
+    /// Unpacks a dump into a placeholder in `home`, and returns its directory. It cannot run until it is
+    /// [complete](Self::complete).
+    pub fn restore(
+        mut self,
+        layer: PlaceholderLayer,
+        home: PathBuf,
+        mut dump: impl Iterator<Item = impl AsRef<[u8]>>,
+    ) -> io::Result<PathBuf> {
+        self.0.send(&Call::Restore(layer, home))?;
+        let stream = self.0.0.get_mut();
+        let sent = dump.try_for_each(|chunk| stream.write_all(chunk.as_ref())).and(stream.shutdown(Shutdown::Write));
+        // If the other side has stopped reading, its answer says why.
+        let directory = self.answer()?;
+        sent.map(|()| directory)
+    }
+
+    /// Declares a restored layer complete. Its dump must have been verified, and its files must be on the disk.
+    pub fn complete(self, layer: PlaceholderLayer, directory: PathBuf) -> io::Result<()> {
+        self.call(&Call::Complete(layer, directory))
+    }
+
+    /// Reads a layer's directory as an archive. An incomplete archive ends with an error.
+    pub fn pack(mut self, layer: PathBuf, format: LayerFormat) -> io::Result<impl Read + Send> {
+        self.0.send(&Call::Pack(layer, format))?;
         Ok(ChunkReader { store: self, left: 0, has_ended: false })
     }
 
@@ -101,9 +139,19 @@ pub(super) fn serve(mut worker: Connection) -> io::Result<()> {
         Call::Survey(layer) => reply(worker, Survey::of(&layer)),
         Call::Sockets(layer) => reply(worker, sockets(&layer)),
         Call::Sync(directory) => reply(worker, sync(&directory)),
-        Call::Directories { home, diff_id } => reply(worker, exchange::directories(&home, &diff_id)),
-        Call::Pack(layer) => {
-            let packed = pack(&layer, BufWriter::with_capacity(CHUNK_BYTES, ChunkWriter(worker)));
+        Call::Locate(home, diff_ids) => reply(worker, record::locate(&home, &diff_ids)),
+        Call::FindCopies(home, origins) => reply(worker, record::find_copies(&home, &origins)),
+        Call::Restore(layer, home) => {
+            let restored = layer.restore(&home, BufReader::with_capacity(CHUNK_BYTES, &mut worker.0));
+            reply(worker, restored)
+        }
+        Call::Complete(layer, directory) => reply(worker, layer.complete(&directory)),
+        Call::Pack(layer, format) => {
+            let out = BufWriter::with_capacity(CHUNK_BYTES, ChunkWriter(worker));
+            let packed = match format {
+                LayerFormat::Tar => pack(&layer, out),
+                LayerFormat::Dump => dump(&layer, out),
+            };
             reply(worker, packed.map(|()| 0))
         }
     }

@@ -97,5 +97,6 @@ impl Viewed {
 pub fn claim_store(mut stream: UnixStream) -> io::Result<LayerStore> {
     stream.write_all(&[FOR_STORE])?;
     stream.set_read_timeout(Some(STORE_ANSWER))?;
+    stream.set_write_timeout(Some(STORE_ANSWER))?;
     Ok(LayerStore(Connection(BufReader::new(stream))))
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use longshore_engine::layers::{
-    Digest, LayerPiece, LayerReader, Layered, Load, Present, RegistryAccess, Route, SnapshotInfo,
+    Digest, LayerFormat, LayerPiece, LayerReader, Layered, Load, Present, RegistryAccess, Restore, Route, SnapshotInfo,
 };
 use longshore_engine::{
     Committed, ContainerName, EngineError, Layers, SnapshotChange, SnapshotForm, SnapshotWatch, Snapshots,
@@ -93,8 +93,25 @@ impl Layers for FakeEngine {
         Ok(layers.into_iter().map(|layer| -> LayerReader { Box::new(Cursor::new(layer)) }).collect())
     }
 
-    fn pack_layer(&self, _: &Layered, _: usize) -> impl Future<Output = Result<Option<LayerReader>, EngineError>> {
+    fn pack_layer(
+        &self,
+        _: &Layered,
+        _: usize,
+        _: LayerFormat,
+    ) -> impl Future<Output = Result<Option<LayerReader>, EngineError>> {
         std::future::ready(Ok(None))
+    }
+
+    fn origins(&self, _: &Layered) -> impl Future<Output = Result<Vec<Digest>, EngineError>> {
+        std::future::ready(Ok(Vec::new()))
+    }
+
+    fn find_copies(&self, _: &[Digest]) -> impl Future<Output = Result<Vec<Digest>, EngineError>> {
+        std::future::ready(Err(cannot_exchange()))
+    }
+
+    fn restore(&self, _: Restore<'_>, _: mpsc::Receiver<LayerPiece>) -> impl Future<Output = Result<(), EngineError>> {
+        std::future::ready(Err(cannot_exchange()))
     }
 
     async fn layers_present(&self, layers: &[Digest], _: &[String], _: Route) -> Result<Present, EngineError> {
@@ -129,6 +146,10 @@ impl Layers for FakeEngine {
         let login = self.enter("registry_access").await.ok().and_then(|state| state.login.clone());
         RegistryAccess { login, authorities: Vec::new() }
     }
+}
+
+fn cannot_exchange() -> EngineError {
+    EngineError::Refused { operation: "layers", status: 400, reason: "this host needs ordinary layers".to_owned() }
 }
 
 pub(crate) fn diff_ids(layers: &[Bytes]) -> Vec<Digest> {

@@ -2,8 +2,8 @@
 //! the Engine.
 
 use bytes::Bytes;
-use longshore_engine::layers::{Digest, LayerPiece, Load, Present, Route};
-use longshore_engine::{Engine, EngineError};
+use longshore_engine::layers::{Digest, LayerFormat, LayerPiece, Load, OrdinaryBase, Present, Restore, Route};
+use longshore_engine::{Engine, EngineError, ImageId};
 use longshore_protocol::SnapshotId;
 use longshore_protocol::dockerfile::{PlatformBase, on_this_platform};
 use longshore_protocol::transfer::{Fetch, Location, TransferEnd, TransferFault};
@@ -95,27 +95,88 @@ async fn fetch_once<E: Engine>(
     let unpushed = layers.len().checked_sub(blobs.len());
     let unpushed = unpushed.ok_or_else(|| RemoteError::Refused("the manifest has too many layers".to_owned()))?;
 
-    // Find out which layers are missing. Another fetch may be loading some of them, so the code below waits for that
-    // fetch and then checks again.
-    let before = find_layers(context, order, &layers, unpushed, route).await?;
-    if before.spoils_pulls && before.count < layers.len() {
-        pull_bases(shared, order).await?;
-    }
-    let _missing = shared.fetching.lock(Digest::chain(&layers).split_off(before.count)).await;
-    let present = find_layers(context, order, &layers, unpushed, route).await?;
-
-    let missing = &blobs[present.count - unpushed..];
-    let (pieces, received) = mpsc::channel(PIECES_MAX);
-    let load = Load { snapshot, config: &config, layers: &layers, present: &present, scratch: context.disk.dir() };
-    tokio::try_join!(download(&target, missing, &pieces), async { Ok(context.engine.load(load, received).await?) })?;
+    let pushed = Pushed { target, config, layers, unpushed, blobs };
+    let missing = if pushed.blobs.iter().any(|blob| blob.format() == LayerFormat::Dump) {
+        Box::pin(restore(shared, order, &pushed, route)).await?
+    } else {
+        Box::pin(load(shared, order, &pushed, route)).await?
+    };
     progress.moved(missing.iter().map(|blob| blob.annotations.unpacked).sum());
-    // Add the snapshot before unlocking the layers, because waiting fetches look for their layers in the listed
-    // snapshots.
-    context.snapshots.add(snapshot);
-    for (layer, blob) in layers[unpushed..].iter().zip(&blobs) {
+    for (layer, blob) in pushed.layers[unpushed..].iter().zip(&pushed.blobs) {
         shared.remember(layer, PackedLayer { diff_id: layer.clone(), blob: blob.clone() }).await;
     }
     Ok(())
+}
+
+/// A pushed snapshot.
+struct Pushed<'a> {
+    target: Target<'a>,
+    config: Bytes,
+    /// The diff ids of all layers. An exchanged layer has its origin instead.
+    layers: Vec<Digest>,
+    /// How many of the lowest layers have no blob.
+    unpushed: usize,
+    blobs: Vec<Descriptor>,
+}
+
+/// Loads ordinary layers, and returns the blobs that it has downloaded.
+async fn load<'a, E: Engine>(
+    shared: &Shared<E>,
+    order: &Fetch,
+    Pushed { target, config, layers, unpushed, blobs }: &'a Pushed<'_>,
+    route: Route,
+) -> Result<&'a [Descriptor], TransferError> {
+    let context = &*shared.context;
+    let snapshot = &order.snapshot;
+    // Find out which layers are missing. Another fetch may be loading some of them, so the code below waits for that
+    // fetch and then checks again.
+    let before = find_layers(context, order, layers, *unpushed, route).await?;
+    if before.spoils_pulls && before.count < layers.len() {
+        pull_bases(shared, order).await?;
+    }
+    let _missing = shared.fetching.lock(Digest::chain(layers).split_off(before.count)).await;
+    let present = find_layers(context, order, layers, *unpushed, route).await?;
+
+    let missing = &blobs[present.count - unpushed..];
+    let (pieces, received) = mpsc::channel(PIECES_MAX);
+    let load = Load { snapshot, config, layers, present: &present, scratch: context.disk.dir() };
+    tokio::try_join!(download(target, missing, &pieces), async { Ok(context.engine.load(load, received).await?) })?;
+    // Add the snapshot before unlocking the layers, because waiting fetches look for their layers in the listed
+    // snapshots.
+    context.snapshots.add(snapshot);
+    Ok(missing)
+}
+
+/// Like [`load`], but for exchanged layers. The slow route downloads even those that seem to be here.
+async fn restore<'a, E: Engine>(
+    shared: &Shared<E>,
+    order: &Fetch,
+    Pushed { target, config, layers, unpushed, blobs }: &'a Pushed<'_>,
+    route: Route,
+) -> Result<&'a [Descriptor], TransferError> {
+    let engine = &shared.context.engine;
+    let (ordinary, origins) = layers.split_at(*unpushed);
+    let reusable = if route == Route::Quick { origins } else { &[] };
+    let before = engine.find_copies(reusable).await?;
+    let below = find_layers(&shared.context, order, ordinary, *unpushed, Route::Quick).await?;
+    let _missing = shared.fetching.lock(origins[before.len()..].to_vec()).await;
+    let copies = engine.find_copies(reusable).await?;
+
+    let missing = &blobs[copies.len()..];
+    let restore = Restore {
+        snapshot: &order.snapshot,
+        config,
+        base: &OrdinaryBase { id: below.copy_from.map(ImageId), layers: *unpushed },
+        present: &[ordinary, &copies].concat(),
+        missing: &origins[copies.len()..],
+    };
+    let (pieces, received) = mpsc::channel(PIECES_MAX);
+    // Let both sides finish after an error: the download then finds a damaged blob, and the Engine frees its disk.
+    let downloading = async move { download(target, missing, &pieces).await };
+    let (downloaded, restored) = tokio::join!(downloading, engine.restore(restore, received));
+    downloaded?;
+    restored?;
+    Ok(missing)
 }
 
 /// Downloads a pushed snapshot's manifest. Also returns the store or registry that has its blobs.

@@ -1,7 +1,7 @@
 //! The OCI manifests of pushed snapshots. Longshore's own additional fields are stored in annotations.
 
 use bytes::Bytes;
-use longshore_engine::layers::Digest;
+use longshore_engine::layers::{Digest, LayerFormat};
 use longshore_protocol::{BlobHash, SnapshotId};
 use serde::{Deserialize, Serialize};
 
@@ -9,6 +9,7 @@ use crate::remote::registry::MANIFEST_TYPE;
 
 pub(super) const CONFIG_TYPE: &str = "application/vnd.oci.image.config.v1+json";
 pub(super) const LAYER_TYPE: &str = "application/vnd.oci.image.layer.v1.tar+gzip";
+pub(super) const DUMP_TYPE: &str = "application/vnd.longshore.layer.v1.dump+zstd";
 
 /// The OCI manifest of a pushed snapshot.
 #[derive(Debug, Deserialize)]
@@ -37,6 +38,7 @@ impl Manifest {
 /// A layer as other hosts get it.
 #[derive(Clone, Debug)]
 pub(super) struct PackedLayer {
+    /// The digest of a tar, or the origin of a dump.
     pub(super) diff_id: Digest,
     pub(super) blob: Descriptor,
 }
@@ -46,12 +48,17 @@ pub(super) struct PackedLayer {
 #[serde(rename_all = "camelCase")]
 pub(super) struct Descriptor {
     pub(super) media_type: String,
+    /// A dump never goes to a registry, so it is not hashed with SHA-256. It has its layer's origin here.
     pub(super) digest: Digest,
     pub(super) size: u64,
     pub(super) annotations: Annotations,
 }
 
 impl Descriptor {
+    pub(super) fn format(&self) -> LayerFormat {
+        if self.media_type == DUMP_TYPE { LayerFormat::Dump } else { LayerFormat::Tar }
+    }
+
     /// Describes an uncompressed blob.
     pub(super) fn of(media_type: &str, bytes: &[u8]) -> Self {
         let size = bytes.len() as u64;

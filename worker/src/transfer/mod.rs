@@ -5,6 +5,8 @@
 //! fetch:  blob store or registry ─▶ gunzip ─▶ Engine
 //! ```
 //!
+//! Exchanged layers take the same steps as dumps with zstd, if both hosts can exchange layers.
+//!
 //! 1. [`orders`] runs the coordinator's orders in the background, and answers them;
 //! 2. [`push`] and [`fetch`] do the work, using the state in [`shared`]; [`expire`] cleans the registry;
 //! 3. [`pack`] and [`unpack`] convert one layer, [`upload`] sends it to a [`target`], and a [`manifest`] names it;

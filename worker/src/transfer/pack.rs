@@ -1,7 +1,7 @@
 //! Compresses and hashes a layer, in one pass.
 //!
-//! The result is one ordinary gzip stream with a single header. Its chunks are compressed independently, so several
-//! threads share the work, and equal layers give equal blobs on every host.
+//! A tar becomes one ordinary gzip stream with a single header, and a dump becomes a series of zstd frames. The chunks
+//! are compressed independently, so several threads share the work, and equal layers give equal blobs on every host.
 
 use std::io::{self, Read as _, Write as _};
 
@@ -10,14 +10,14 @@ use flate2::write::DeflateEncoder;
 use flate2::{Compression, Crc};
 use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt as _};
-use longshore_engine::layers::{Digest, LayerReader};
+use longshore_engine::layers::{Digest, LayerFormat, LayerReader};
 use longshore_engine::scratch::CHUNK_BYTES;
 use longshore_protocol::BlobHash;
 use longshore_protocol::process::blocking;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
 
-use super::manifest::{Annotations, Descriptor, LAYER_TYPE, PackedLayer};
+use super::manifest::{Annotations, DUMP_TYPE, Descriptor, LAYER_TYPE, PackedLayer};
 use super::progress::TransferError;
 use crate::remote::Upload;
 
@@ -36,73 +36,104 @@ const HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255];
 /// The final deflate block (RFC 1951), which is uncompressed and empty.
 const LAST_BLOCK: [u8; 5] = [1, 0, 0, 0xff, 0xff];
 
-/// Compresses and hashes a layer's tar. Returns a future that does the work, and a stream of the bytes that the future
-/// produces while it is polled. If the tar lacks the `expected` diff id, the future fails with
-/// [`TransferError::Damaged`] and the stream ends with an error.
+const ZSTD_LEVEL: i32 = 1;
+
+/// What is known about a layer's archive before it is read.
+#[derive(Clone, Copy)]
+pub(super) enum Source<'a> {
+    /// The Engine's tar, which must have this diff id.
+    Tar(&'a Digest),
+    /// A tar that is packed from a directory.
+    NewTar,
+    /// The dump of the layer with this origin.
+    Dump(&'a Digest),
+}
+
+impl Source<'_> {
+    pub(super) fn format(self) -> LayerFormat {
+        if matches!(self, Self::Dump(_)) { LayerFormat::Dump } else { LayerFormat::Tar }
+    }
+
+    fn damaged(self, reason: impl std::fmt::Display) -> TransferError {
+        TransferError::Damaged(match self {
+            Self::Tar(layer) | Self::Dump(layer) => format!("layer {layer} is damaged: {reason}"),
+            Self::NewTar => format!("an exchanged layer is damaged: {reason}"),
+        })
+    }
+}
+
+/// Compresses and hashes a layer's archive. Returns a future that does the work, and a stream of the bytes that the
+/// future produces while it is polled. If the future fails, the stream ends with an error.
 pub(super) fn pack(
-    tar: LayerReader,
-    expected: Option<&Digest>,
+    archive: LayerReader,
+    source: Source<'_>,
 ) -> (impl Future<Output = Result<PackedLayer, TransferError>> + Send, Upload) {
     let (out, pieces) = mpsc::channel(CHUNKS);
     let next = |mut pieces: mpsc::Receiver<Option<Bytes>>| async move {
         let piece = pieces.recv().await.ok_or_else(|| io::Error::other("the layer's data ended early"))?;
         Ok(piece.map(|piece| (piece, pieces)))
     };
-    let output = Output { out, sha256: Sha256::new(), blake3: blake3::Hasher::new().into(), bytes: 0 };
-    (compress(tar, expected, output), stream::try_unfold(pieces, next).boxed())
+    let is_tar = source.format() == LayerFormat::Tar;
+    let input = Input { archive, is_tar, sha256: Sha256::new(), crc: Crc::new(), bytes: 0 };
+    let output = Output { out, is_tar, sha256: Sha256::new(), blake3: blake3::Hasher::new().into(), bytes: 0 };
+    (compress(input, source, output), stream::try_unfold(pieces, next).boxed())
 }
 
-async fn compress(
-    tar: LayerReader,
-    expected: Option<&Digest>,
-    mut output: Output,
-) -> Result<PackedLayer, TransferError> {
-    let layer = expected.map_or_else(|| "an exchanged layer".to_owned(), |diff_id| format!("layer {diff_id}"));
-    let damaged = |reason: String| TransferError::Damaged(format!("{layer} is damaged: {reason}"));
-    let mut input = Input { tar, sha256: Sha256::new(), crc: Crc::new(), bytes: 0 };
+async fn compress(mut input: Input, source: Source<'_>, mut output: Output) -> Result<PackedLayer, TransferError> {
+    let encode = if input.is_tar { blocks } else { zstd_frame };
     let mut plain = Vec::<Vec<u8>>::new();
-    let mut packed = vec![HEADER.to_vec()];
+    let mut packed = Vec::from_iter(input.is_tar.then(|| HEADER.to_vec()));
     loop {
         // Three stages run concurrently. Each works on what the previous stage produced in the last round.
         let reading = blocking(move || input.read());
-        let packing = join_all(plain.into_iter().map(|chunk| blocking(move || blocks(&chunk))));
+        let packing = join_all(plain.into_iter().map(|chunk| blocking(move || encode(&chunk))));
         let read;
         (read, packed, output) = tokio::join!(reading, packing, output.send(packed));
-        (input, plain) = read.map_err(|error| damaged(error.to_string()))?;
+        (input, plain) = read.map_err(|error| source.damaged(error))?;
         if plain.is_empty() {
             break;
         }
     }
-    let found = Digest::finish(input.sha256);
-    if expected.is_some_and(|expected| found != *expected) {
-        return Err(damaged(format!("its bytes have the digest {found}")));
+    let diff_id = if let Source::Dump(origin) = source { origin.clone() } else { Digest::finish(input.sha256) };
+    if matches!(source, Source::Tar(expected) if diff_id != *expected) {
+        return Err(source.damaged(format!("its bytes have the digest {diff_id}")));
     }
-    packed.push([&LAST_BLOCK[..], &input.crc.sum().to_le_bytes(), &input.bytes.to_le_bytes()[..4]].concat());
-    let Output { out, sha256, blake3, bytes: size } = output.send(packed).await;
+    if input.is_tar {
+        packed.push([&LAST_BLOCK[..], &input.crc.sum().to_le_bytes(), &input.bytes.to_le_bytes()[..4]].concat());
+    }
+    let Output { out, is_tar, sha256, blake3, bytes: size } = output.send(packed).await;
     let _ = out.send(None).await;
-    let annotations = Annotations { blake3: BlobHash::finish(&blake3), unpacked: input.bytes };
-    let blob = Descriptor { media_type: LAYER_TYPE.to_owned(), digest: Digest::finish(sha256), size, annotations };
-    Ok(PackedLayer { diff_id: found, blob })
+    let blob = Descriptor {
+        media_type: if is_tar { LAYER_TYPE } else { DUMP_TYPE }.to_owned(),
+        digest: if is_tar { Digest::finish(sha256) } else { diff_id.clone() },
+        size,
+        annotations: Annotations { blake3: BlobHash::finish(&blake3), unpacked: input.bytes },
+    };
+    Ok(PackedLayer { diff_id, blob })
 }
 
 struct Input {
-    tar: LayerReader,
+    archive: LayerReader,
+    /// Only a tar needs the two checksums.
+    is_tar: bool,
     sha256: Sha256,
     crc: Crc,
     bytes: u64,
 }
 
 impl Input {
-    /// Reads and hashes the next chunks. The list is empty at the end of the tar.
+    /// Reads and hashes the next chunks. The list is empty at the end of the archive.
     fn read(mut self) -> io::Result<(Self, Vec<Vec<u8>>)> {
         let mut chunks = Vec::new();
         while chunks.len() < CHUNKS {
             let mut chunk = Vec::with_capacity(CHUNK_BYTES);
-            if self.tar.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut chunk)? == 0 {
+            if self.archive.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut chunk)? == 0 {
                 break;
             }
-            self.sha256.update(&chunk);
-            self.crc.update(&chunk);
+            if self.is_tar {
+                self.sha256.update(&chunk);
+                self.crc.update(&chunk);
+            }
             self.bytes += chunk.len() as u64;
             chunks.push(chunk);
         }
@@ -114,6 +145,8 @@ struct Output {
     /// Sends the compressed chunks to the upload. `None` marks the end of a complete blob. If the reader has stopped,
     /// it reports its own error.
     out: mpsc::Sender<Option<Bytes>>,
+    /// Only the blob of a tar needs SHA-256.
+    is_tar: bool,
     sha256: Sha256,
     blake3: Box<blake3::Hasher>,
     bytes: u64,
@@ -129,11 +162,17 @@ impl Output {
     }
 
     fn hash(mut self, chunk: &[u8]) -> Self {
-        self.sha256.update(chunk);
+        if self.is_tar {
+            self.sha256.update(chunk);
+        }
         self.blake3.update(chunk);
         self.bytes += chunk.len() as u64;
         self
     }
+}
+
+fn zstd_frame(chunk: &[u8]) -> Vec<u8> {
+    zstd::bulk::compress(chunk, ZSTD_LEVEL).expect("writing to memory cannot fail")
 }
 
 /// Compresses a chunk into deflate blocks that end on a byte boundary. No block is marked as final.
@@ -189,7 +228,7 @@ mod tests {
     }
 
     async fn packed(tar: &[u8], diff_id: &Digest) -> (Result<PackedLayer, TransferError>, io::Result<Vec<Bytes>>) {
-        let (packing, bytes) = pack(Box::new(io::Cursor::new(tar.to_vec())), Some(diff_id));
+        let (packing, bytes) = pack(Box::new(io::Cursor::new(tar.to_vec())), Source::Tar(diff_id));
         tokio::join!(packing, bytes.try_collect())
     }
 }

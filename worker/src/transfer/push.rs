@@ -2,13 +2,14 @@
 
 use std::ops::Range;
 
-use longshore_engine::layers::{Digest, Layered, Route};
+use longshore_engine::layers::{Digest, LayerFormat, Layered, Route};
 use longshore_engine::{Engine, EngineError};
 use longshore_protocol::SnapshotId;
 use longshore_protocol::transfer::{Location, Push, TransferEnd, TransferFault};
 use tokio::time::Instant;
 
 use super::manifest::{CONFIG_TYPE, Descriptor, Manifest, PackedLayer};
+use super::pack::Source;
 use super::progress::{Progress, TransferError};
 use super::shared::{PushedManifest, Shared};
 use super::target::Target;
@@ -70,25 +71,46 @@ async fn push_once<E: Engine>(
         None => Target::Store(&context.blobs.store),
     };
     let whole = order.whole || snapshot.is_image() || shared.address.is_some();
-    let first = base.as_ref().filter(|_| !whole).map_or(0, |base| Digest::shared(&base.layers, &image.layers));
-    // The Engine has the tars of an ordinary image's layers. All layers above those are packed from their directories.
-    let ordinary = match &image.exchanged_above {
-        Some(below) => context.engine.find_image(&below.id.0).await?.or(base),
-        None => Some(image.clone()),
+    let origins = if order.may_exchange && !whole { all_origins(&context.engine, &image).await? } else { Vec::new() };
+    let first = match &base {
+        Some(base) if !whole => Digest::shared(&base.layers, &image.layers),
+        // The base came from another host, without its name. A receiver that lacks a layer asks for the whole image.
+        None if !origins.is_empty() => image.layers.len() - origins.len(),
+        _ => 0,
     };
     let mut packed = Vec::new();
-    if let Some(ordinary) = ordinary {
-        let layers = first..Digest::shared(&ordinary.layers, &image.layers);
-        packed = push_layers(shared, &target, &ordinary, layers, route, progress).await?;
-    }
-    for index in first + packed.len()..image.layers.len() {
-        packed.push(Box::pin(push_directory(shared, &target, &image, index, progress)).await?);
+    if first + origins.len() == image.layers.len() {
+        for (index, origin) in (first..).zip(&origins) {
+            packed
+                .push(Box::pin(push_directory(shared, &target, &image, index, Source::Dump(origin), progress)).await?);
+        }
+    } else {
+        // The Engine has the tars of an ordinary image's layers. The layers above are packed from their directories.
+        let ordinary = match image.exchanged_above.as_ref().map(|below| &below.id) {
+            Some(Some(below)) => context.engine.find_image(&below.0).await?.or(base),
+            Some(None) => base,
+            None => Some(image.clone()),
+        };
+        if let Some(ordinary) = ordinary {
+            let layers = first..Digest::shared(&ordinary.layers, &image.layers);
+            packed = push_layers(shared, &target, &ordinary, layers, route, progress).await?;
+        }
+        for index in first + packed.len()..image.layers.len() {
+            packed.push(Box::pin(push_directory(shared, &target, &image, index, Source::NewTar, progress)).await?);
+        }
     }
     let (diff_ids, layers): (Vec<_>, Vec<_>) = packed.into_iter().map(|layer| (layer.diff_id, layer.blob)).unzip();
     let json = image.config_with(&[&image.layers[..first], &diff_ids].concat());
     let config = Descriptor::of(CONFIG_TYPE, &json);
     target.put(&config, &Content::Memory(json), progress).await?;
     push_manifest(shared, &target, snapshot, Manifest { config, layers }, progress).await
+}
+
+/// The origins of all layers above an image's ordinary ones. Empty if one of those layers was committed.
+async fn all_origins(engine: &impl Engine, image: &Layered) -> Result<Vec<Digest>, EngineError> {
+    let Some(below) = &image.exchanged_above else { return Ok(Vec::new()) };
+    let origins = engine.origins(image).await?;
+    Ok(if below.layers == image.layers.len() - origins.len() { origins } else { Vec::new() })
 }
 
 /// Uploads some layers of an ordinary image.
@@ -106,7 +128,7 @@ async fn push_layers<E: Engine>(
     for index in layers {
         let layer = &image.layers[index];
         let _layer = shared.pushing.lock(vec![layer.clone()]).await;
-        if let Some(known) = shared.blob_of(layer).await.filter(|known| known.diff_id == *layer)
+        if let Some(known) = shared.blob_of(layer, LayerFormat::Tar).await.filter(|known| known.diff_id == *layer)
             && target.has(&known.blob).await?
         {
             pushed.push(known);
@@ -121,33 +143,34 @@ async fn push_layers<E: Engine>(
         };
         let tar = readers.find_map(|(at, tar)| (at == index).then_some(tar));
         let tar = tar.ok_or_else(|| TransferError::Damaged(format!("the Engine did not export layer {layer}")))?;
-        let packed = upload(target, tar, Some(layer), scratch, progress).await?;
+        let packed = upload(target, tar, Source::Tar(layer), scratch, progress).await?;
         shared.remember(layer, packed.clone()).await;
         pushed.push(packed);
     }
     Ok(pushed)
 }
 
-/// Uploads one layer of an image that has exchanged layers, as an ordinary layer.
+/// Uploads one layer of an image that has exchanged layers.
 async fn push_directory<E: Engine>(
     shared: &Shared<E>,
     target: &Target<'_>,
     image: &Layered,
     index: usize,
+    source: Source<'_>,
     progress: &mut Progress,
 ) -> Result<PackedLayer, TransferError> {
     let engine = &shared.context.engine;
-    let layer = &image.layers[index];
+    let layer = if let Source::Dump(origin) = source { origin } else { &image.layers[index] };
     let _layer = shared.pushing.lock(vec![layer.clone()]).await;
-    if let Some(known) = shared.blob_of(layer).await
+    if let Some(known) = shared.blob_of(layer, source.format()).await
         && target.has(&known.blob).await?
     {
         return Ok(known);
     }
     let unpackable = || TransferError::Damaged(format!("layer {layer} cannot be packed from its directory"));
-    let tar = engine.pack_layer(image, index).await?.ok_or_else(unpackable)?;
-    let packed = upload(target, tar, None, shared.context.disk.dir(), progress).await?;
-    // The Engine forgets an image before it deletes its files, so this proves that the tar lacks none.
+    let archive = engine.pack_layer(image, index, source.format()).await?.ok_or_else(unpackable)?;
+    let packed = upload(target, archive, source, shared.context.disk.dir(), progress).await?;
+    // The Engine forgets an image before it deletes its files, so this proves that the archive lacks none.
     engine.find_image(&image.image.id.0).await?.ok_or_else(unpackable)?;
     shared.remember(layer, packed.clone()).await;
     Ok(packed)
@@ -165,8 +188,9 @@ async fn push_manifest<E: Engine>(
     let content = Content::Memory(encoded);
     let Target::Registry(registry) = target else {
         target.put(&blob, &content, progress).await?;
+        let exchanged = manifest.layers.iter().any(|layer| layer.format() == LayerFormat::Dump);
         let parts = [manifest.config].into_iter().chain(manifest.layers).map(|part| part.annotations.blake3);
-        return Ok(Location::Blobs { manifest: blob.annotations.blake3, parts: parts.collect() });
+        return Ok(Location::Blobs { manifest: blob.annotations.blake3, parts: parts.collect(), exchanged });
     };
     // Tag the manifest, because registries may garbage-collect untagged manifests.
     registry.put_manifest(&snapshot.as_str().trim_start_matches("longshore/").replace(':', "-"), &content).await?;

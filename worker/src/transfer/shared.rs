@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use indexmap::IndexMap;
 use longshore_engine::Engine;
-use longshore_engine::layers::Digest;
+use longshore_engine::layers::{Digest, LayerFormat};
 use longshore_engine::locks::Locks;
 use longshore_protocol::SnapshotId;
 use tokio::sync::Mutex;
@@ -43,12 +43,13 @@ pub(super) struct Shared<E> {
     pub(super) address: Option<Address>,
     /// Locks on the layers that are being pushed, by diff id.
     pub(super) pushing: Locks<Digest>,
-    /// Locks on the layers that are being fetched, by chain id.
+    /// Locks on the layers that are being fetched, by chain id or origin.
     pub(super) fetching: Locks<Digest>,
     /// The manifests of ephemeral (uncached) snapshots that the worker has pushed to the registry since it started.
     pub(super) manifests: Mutex<BTreeMap<SnapshotId, PushedManifest>>,
-    /// The blobs of the layers that were pushed or fetched, by their diff id on this Engine, oldest first.
-    packed: Mutex<IndexMap<Digest, PackedLayer>>,
+    /// The blobs of the layers that were pushed or fetched, oldest first. A tar is found by its layer's diff id on this
+    /// Engine, and a dump by its origin.
+    packed: Mutex<IndexMap<(Digest, LayerFormat), PackedLayer>>,
     client: Mutex<Option<(Instant, Arc<Registry>)>>,
     /// The base images whose pull has failed, and when.
     not_pulled: Mutex<BTreeMap<String, Instant>>,
@@ -70,13 +71,13 @@ impl<E: Engine> Shared<E> {
         }
     }
 
-    pub(super) async fn blob_of(&self, layer: &Digest) -> Option<PackedLayer> {
-        self.packed.lock().await.get(layer).cloned()
+    pub(super) async fn blob_of(&self, layer: &Digest, format: LayerFormat) -> Option<PackedLayer> {
+        self.packed.lock().await.get(&(layer.clone(), format)).cloned()
     }
 
     pub(super) async fn remember(&self, layer: &Digest, as_sent: PackedLayer) {
         let mut packed = self.packed.lock().await;
-        packed.insert(layer.clone(), as_sent);
+        packed.insert((layer.clone(), as_sent.blob.format()), as_sent);
         if packed.len() > PACKED_MAX {
             packed.shift_remove_index(0);
         }

@@ -7,12 +7,12 @@
 use std::path::Path;
 
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
-use longshore_engine::layers::{Digest, LayerReader};
+use longshore_engine::layers::LayerReader;
 use longshore_engine::scratch::Section;
 use longshore_protocol::process::blocking;
 
 use super::manifest::PackedLayer;
-use super::pack::pack;
+use super::pack::{Source, pack};
 use super::progress::{Progress, TransferError};
 use super::target::Target;
 use crate::remote::{Content, RemoteError, Upload};
@@ -29,12 +29,12 @@ enum Packed {
 
 pub(super) async fn upload(
     target: &Target<'_>,
-    tar: LayerReader,
-    expected: Option<&Digest>,
+    archive: LayerReader,
+    source: Source<'_>,
     scratch: &Path,
     progress: &mut Progress,
 ) -> Result<PackedLayer, TransferError> {
-    let (packing, bytes) = pack(tar, expected);
+    let (packing, bytes) = pack(archive, source);
     let (PackedLayer { diff_id, blob }, packed) = tokio::try_join!(packing, send_or_buffer(target, bytes, scratch))?;
     let is_moved = match packed {
         Packed::Buffered(content) => target.put(&blob, &content, progress).await?,

@@ -97,7 +97,7 @@ impl Host {
     }
 
     pub(crate) async fn order_push(&self, snapshot: SnapshotId, whole: bool) {
-        self.order(Control::Push(Push { snapshot, base: self.base.into(), whole })).await;
+        self.order(Control::Push(Push { snapshot, base: self.base.into(), whole, may_exchange: true })).await;
     }
 
     pub(crate) async fn order_fetch(&self, pushed: &Transfer) {

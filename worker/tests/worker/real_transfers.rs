@@ -112,11 +112,9 @@ async fn p23_snapshots_move_between_engines_and_docker_pulls_them() {
     assert_eq!(arrives(&one.push(&child).await, &mut other).await / 1_000_000, 3);
     assert_eq!(other.output(&child, SHOW).await, files);
 
-    // Transfer snapshots back to the first Engine. It gets ordinary copies of its own exchanged layers, but only once.
-    for megabytes in [6 + 3 + 1, 1] {
-        let grandchild = other.commit(Some(&child), &format!("head -c 1000000 /dev/urandom > /{megabytes}")).await;
-        assert_eq!(arrives(&other.push(&grandchild).await, &mut one).await / 1_000_000, megabytes);
-    }
+    // The first Engine recognizes its own layers in a snapshot that comes back.
+    let grandchild = other.commit(Some(&child), "head -c 1000000 /dev/urandom > /more").await;
+    assert_eq!(arrives(&other.push(&grandchild).await, &mut one).await / 1_000_000, 1);
     one.order_push(SnapshotId(format!("{}0", snapshot(&child))), false).await;
     assert_eq!(fault(&one.answer().await), TransferFault::NotHere);
     services.clear(other).await;

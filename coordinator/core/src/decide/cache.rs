@@ -5,7 +5,6 @@
 
 use longshore_pipeline::SnapshotRule;
 use longshore_protocol::RunId;
-use longshore_protocol::capabilities::Capability;
 
 use super::{Core, Decision};
 use crate::journal::{CacheChange, CacheKey, CacheRecord, Millis, Verdict};
@@ -79,9 +78,8 @@ impl Core {
         // while failed rows, which have no snapshot, stayed cached.
         let keeps_snapshot = planned.snapshot == SnapshotRule::Always && !is_of_row(index);
         // Neither a person nor a worker of an earlier release can use an image with exchanged layers.
-        let is_earlier = |worker| !self.state.workers[worker].hello.capabilities.has(Capability::ExchangedLayers);
         if record.shared.result.may_be_exchanged
-            && (keeps_snapshot || has_children && self.slots.beside(&record.shared.engine).any(is_earlier))
+            && (keeps_snapshot || has_children && !self.knows_exchanged_layers(&record.shared.engine))
         {
             return false;
         }

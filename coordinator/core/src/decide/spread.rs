@@ -4,9 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use longshore_pipeline::SnapshotRule;
+use longshore_protocol::capabilities::Capability;
 use longshore_protocol::capacity::Size;
 use longshore_protocol::control::Control;
-use longshore_protocol::transfer::{Fetch, Push};
+use longshore_protocol::transfer::{Fetch, Location, Push};
 use longshore_protocol::{EngineId, PoolName, RunId, SnapshotId, WorkerId};
 
 use super::placement::Placement;
@@ -135,9 +137,20 @@ impl Core {
         // Also count the data set rows that have not been loaded yet, because they will start from the same snapshot.
         let is_first_of_row = is_of_row(index) && run.rows.row_index(index) == index;
         let unopened = run.rows.set_of(index).filter(|_| is_first_of_row).map_or(0, RowSet::unopened);
-        let receivers = self.receivers(key, &start, &self.bytes_held(run, index), hosts, unopened, now);
+        let mut receivers = self.receivers(key, &start, &self.bytes_held(run, index), hosts, unopened, now);
         if receivers.is_empty() || copies.pushing.is_some() {
             return;
+        }
+        let knows = |worker: &WorkerId| self.knows_exchanged_layers(&self.state.workers[worker].hello.engine);
+        let is_kept = run.parent(index).is_some_and(|parent| run.planned(parent).snapshot == SnapshotRule::Always);
+        let may_exchange = !copies.ordinary && !is_kept && receivers.iter().all(knows);
+        if !may_exchange && copies.pushed.as_ref().is_some_and(Location::is_exchanged) {
+            // If no host can push ordinary layers, keep the only copy for those that can take it.
+            receivers.retain(knows);
+            if !self.senders(&start).is_empty() || receivers.is_empty() && copies.fetching.is_empty() {
+                self.fleet.transfers.require_ordinary(snapshot);
+                return self.demands.mark_all_changed();
+            }
         }
         let image = run.scarce_images(index).find(|(_, image)| image.id == *snapshot).map(|(name, _)| name);
         let id_at_home = image.as_ref().and_then(|name| run.image_named(index, name)?.found.as_ref()?.id.clone());
@@ -151,12 +164,19 @@ impl Core {
             // now.
             let is_home = self.slots.of_worker(sender).is_some_and(|slots| slots.engine == *start.home);
             let base = id_at_home.filter(|_| is_home).unwrap_or(base);
-            (vec![sender.clone()], Control::Push(Push { snapshot: snapshot.clone(), base, whole: copies.whole }))
+            let push = Push { snapshot: snapshot.clone(), base, whole: copies.whole, may_exchange };
+            (vec![sender.clone()], Control::Push(push))
         };
         for worker in workers {
             self.tell(&worker, order.clone(), out);
             self.fleet.transfers.ordered(&worker, snapshot, order.clone(), self.fleet.tick);
         }
+    }
+
+    /// Whether no worker of an Engine is from a release without exchanged layers.
+    pub(super) fn knows_exchanged_layers(&self, engine: &EngineId) -> bool {
+        let knows = |worker| self.state.workers[worker].hello.capabilities.has(Capability::ExchangedLayers);
+        self.slots.beside(engine).all(knows)
     }
 
     /// How many bytes of a step's snapshot each Engine has already, because it has the snapshot of an ancestor.

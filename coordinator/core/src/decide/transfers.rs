@@ -34,6 +34,16 @@ impl Core {
             TransferEnd::Fetched => return copies.arrived(engine),
             TransferEnd::Failed { fault, reason } => (*fault, reason),
         };
+        if let Control::Fetch(fetch) = order
+            && fetch.from.is_exchanged()
+            && fault == TransferFault::CannotFetch
+        {
+            // Do not count the failure while ordinary layers are still to be tried.
+            let is_first = !std::mem::replace(&mut copies.ordinary, true);
+            if is_first || copies.pushed.as_ref() != Some(&fetch.from) {
+                return;
+            }
+        }
         match fault {
             TransferFault::NotHere => drop(copies.lost.insert(engine.clone())),
             TransferFault::BaseMissing | TransferFault::BlobLost => {

@@ -50,6 +50,8 @@ pub(crate) struct Copies {
     pub(crate) pushed: Option<Location>,
     /// Whether to push all layers, because a host could not get the snapshot's base image.
     pub(crate) whole: bool,
+    /// Whether to push ordinary layers, because a host cannot take exchanged ones.
+    pub(crate) ordinary: bool,
     pub(crate) pushing: Option<WorkerId>,
     pub(crate) fetching: BTreeSet<WorkerId>,
     failures: u32,
@@ -130,6 +132,14 @@ impl Transfers {
     pub(crate) fn found(&mut self, snapshot: &SnapshotId, engine: &EngineId) {
         if let Some(copies) = self.snapshots.get_mut(snapshot) {
             copies.lost.remove(engine);
+        }
+    }
+
+    /// Forgets a push of exchanged layers, so that the snapshot is pushed again with ordinary ones.
+    pub(crate) fn require_ordinary(&mut self, snapshot: &SnapshotId) {
+        if let Some(copies) = self.snapshots.get_mut(snapshot) {
+            copies.ordinary = true;
+            copies.pushed = None;
         }
     }
 

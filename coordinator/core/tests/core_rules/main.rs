@@ -20,6 +20,7 @@ mod unclaimed_jobs;
 mod allowed_failures;
 mod approvals;
 mod cancellation;
+mod exchanged_layers;
 mod exclusive_steps;
 mod rerun;
 mod retries;

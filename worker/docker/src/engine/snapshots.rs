@@ -4,7 +4,7 @@ use std::path::Path;
 
 use futures_util::FutureExt as _;
 use longshore_engine::layers::{
-    Digest, LayerPiece, LayerReader, Layered, Load, Present, RegistryAccess, Route, SnapshotInfo,
+    Digest, LayerFormat, LayerPiece, LayerReader, Layered, Load, Present, RegistryAccess, Restore, Route, SnapshotInfo,
 };
 use longshore_engine::{Committed, ContainerName, EngineError, Layers, SnapshotForm, SnapshotWatch, Snapshots};
 use longshore_protocol::SnapshotId;
@@ -77,8 +77,25 @@ impl Layers for DockerEngine {
         self.parts.storage.read(image, route, scratch).await
     }
 
-    async fn pack_layer(&self, image: &Layered, index: usize) -> Result<Option<LayerReader>, EngineError> {
-        exchange::pack_layer(&self.parts, image, index).boxed().await
+    async fn pack_layer(
+        &self,
+        image: &Layered,
+        index: usize,
+        format: LayerFormat,
+    ) -> Result<Option<LayerReader>, EngineError> {
+        exchange::pack_layer(&self.parts, image, index, format).boxed().await
+    }
+
+    async fn origins(&self, image: &Layered) -> Result<Vec<Digest>, EngineError> {
+        exchange::origins(&self.parts, image).boxed().await
+    }
+
+    async fn find_copies(&self, origins: &[Digest]) -> Result<Vec<Digest>, EngineError> {
+        exchange::find_copies(&self.parts, origins).boxed().await
+    }
+
+    async fn restore(&self, restore: Restore<'_>, pieces: mpsc::Receiver<LayerPiece>) -> Result<(), EngineError> {
+        exchange::restore(&self.parts, restore, pieces).boxed().await
     }
 
     async fn layers_present(&self, layers: &[Digest], hints: &[String], route: Route) -> Result<Present, EngineError> {

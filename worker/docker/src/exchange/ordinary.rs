@@ -1,62 +1,23 @@
 //! Turns exchanged layers into ordinary ones. The Engine cannot do that, because it knows only their placeholders.
 
 use std::io::{self, Read as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use longshore_engine::EngineError;
-use longshore_engine::layers::{Digest, LayerPiece, LayerReader, Layered, Load};
+use longshore_engine::layers::{Digest, LayerFormat, LayerPiece, LayerReader, Layered, Load};
 use longshore_engine::scratch::CHUNK_BYTES;
 use longshore_protocol::SnapshotId;
 use longshore_protocol::process::blocking;
-use longshore_supervisor::overlay::Survey;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
 
-use super::trial;
+use super::directories::Directory;
 use crate::api::{errors, local_name};
+use crate::layers;
 use crate::parts::Parts;
-use crate::{layers, snapshots};
 
 /// One chunk is packed while the Engine takes the one before.
 const PIECES_MAX: usize = 2;
-
-/// The directories of all layers of an image.
-struct Directories {
-    home: PathBuf,
-    layers: Vec<PathBuf>,
-}
-
-impl Directories {
-    /// `None` if this worker cannot read the Engine's layers, or if the image's top layer was committed.
-    async fn of(parts: &Parts, image: &Layered) -> Result<Option<Self>, EngineError> {
-        let (Ok(home), Some(top)) = (trial::verdict(parts).await?, image.layers.last()) else { return Ok(None) };
-        let searched = home.clone();
-        let top = top.to_string();
-        let layers = parts.supervisors.in_layers(&home, |store| store.directories(searched, top)).await?;
-        Ok(layers.filter(|layers| layers.len() == image.layers.len()).map(|layers| Self { home, layers }))
-    }
-
-    /// Fails for a layer whose holes would fill this disk, because a tar has them as zeros.
-    async fn pack(&self, parts: &Parts, index: usize) -> Result<LayerReader, EngineError> {
-        let layer = self.layers[index].clone();
-        let Survey { contents, stored_bytes } =
-            parts.supervisors.in_layers(&self.home, |store| store.survey(layer)).await?;
-        if contents.free.is_some_and(|free| contents.bytes.saturating_sub(stored_bytes) > free) {
-            snapshots::assess(&contents)?;
-        }
-        let layer = self.layers[index].clone();
-        Ok(Box::new(parts.supervisors.in_layers(&self.home, |store| store.pack(layer)).await?))
-    }
-}
-
-pub(crate) async fn pack_layer(
-    parts: &Parts,
-    image: &Layered,
-    index: usize,
-) -> Result<Option<LayerReader>, EngineError> {
-    let Some(directories) = Directories::of(parts, image).await? else { return Ok(None) };
-    directories.pack(parts, index).await.map(Some)
-}
 
 pub(crate) async fn make_ordinary(parts: &Parts, snapshot: &SnapshotId, scratch: &Path) -> Result<(), EngineError> {
     let _only_copy = parts.copying.lock(vec![snapshot.clone()]).await;
@@ -84,18 +45,19 @@ pub(super) async fn copy(
     snapshot: &SnapshotId,
     scratch: &Path,
 ) -> Result<(), EngineError> {
-    let (Some(base), Some(directories)) = (&image.exchanged_above, Directories::of(parts, image).await?) else {
-        return Box::pin(parts.snapshots.flatten_image(&image.image.id.0, snapshot)).await;
-    };
+    let flatten = || Box::pin(parts.snapshots.flatten_image(&image.image.id.0, snapshot));
+    let Some(base) = &image.exchanged_above else { return flatten().await };
     let present = parts.storage.present_below(&parts.images, image, base).await?;
+    let directories: Option<Vec<_>> = Directory::all_of(parts, image).await?.into_iter().skip(present.count).collect();
+    let Some(directories) = directories else { return flatten().await };
     // Pack each layer twice, because a load needs all sizes and digests in advance. That takes no disk space. It also
     // makes the Engine refuse a layer that lost files in between, because somebody removed the image.
     let mut diff_ids = image.layers[..present.count].to_vec();
     let mut sizes = Vec::new();
-    for index in present.count..image.layers.len() {
-        let (diff_id, bytes) = measure(directories.pack(parts, index).await?).await?;
+    for directory in directories {
+        let (diff_id, bytes) = measure(directory.pack(parts, LayerFormat::Tar).await?).await?;
         diff_ids.push(diff_id);
-        sizes.push((index, bytes));
+        sizes.push((directory, bytes));
     }
     if parts.api.inspect_image(&image.image.id.0).await?.is_none() {
         return Err(errors::refused("layers", 500, format!("{snapshot} was removed while it was copied")));
@@ -103,9 +65,9 @@ pub(super) async fn copy(
     let (pieces, received) = mpsc::channel(PIECES_MAX);
     // Send errors are ignored, because a load that stops reading reports its own error.
     let send = async move {
-        for (index, bytes) in sizes {
+        for (directory, bytes) in sizes {
             let _ = pieces.send(LayerPiece::Begin(bytes)).await;
-            let tar = directories.pack(parts, index).await?;
+            let tar = directory.pack(parts, LayerFormat::Tar).await?;
             let pieces = pieces.clone();
             each_chunk(tar, (), move |(), chunk| pieces.blocking_send(LayerPiece::Data(chunk.into())).is_ok()).await?;
         }
@@ -141,12 +103,4 @@ async fn each_chunk<S: Send + 'static>(
         }
     };
     blocking(read).await.map_err(|error: io::Error| errors::refused("layers", 500, error.to_string()))
-}
-
-/// The size of an image's top layer, if that is an exchanged one. The Engine reports the size of its placeholder.
-pub(super) async fn top_layer_bytes(parts: &Parts, image: &str) -> Option<u64> {
-    let image = parts.images.find(image).await.ok()??;
-    let Directories { home, mut layers } = Directories::of(parts, &image).await.ok()??;
-    let top = layers.pop()?;
-    Some(parts.supervisors.in_layers(&home, |store| store.survey(top)).await.ok()?.stored_bytes)
 }

@@ -1,6 +1,7 @@
 //! A placeholder image is a container's image plus one layer that holds only a marker file.
 
 use std::path::Path;
+use std::time::Duration;
 
 use bollard::models::{ContainerInspectResponse, ImageInspect};
 use bollard::query_parameters::DownloadFromContainerOptionsBuilder;
@@ -8,7 +9,7 @@ use bytes::Bytes;
 use futures_util::TryStreamExt as _;
 use longshore_engine::layers::{Digest, OrdinaryBase};
 use longshore_engine::{EngineError, ImageId};
-use longshore_supervisor::overlay::Exchange;
+use longshore_supervisor::overlay::{Exchange, LayerIds, PlaceholderLayer};
 use longshore_supervisor::wire::MARKER;
 use uuid::Uuid;
 
@@ -17,6 +18,9 @@ use crate::images::{exchanged, layered, with_unstarted};
 use crate::layers::load_on_present;
 use crate::parts::Parts;
 use crate::snapshots::Placeholder;
+
+/// The pause between two syncs while a layer is written. A child step then waits only for what was written last.
+const SYNC_EVERY: Duration = Duration::from_secs(1);
 
 /// A container, its image, and the name of its placeholder image.
 pub(super) struct Subject<'a> {
@@ -43,24 +47,35 @@ pub(super) async fn create(parts: &Parts, subject: &Subject<'_>) -> Result<Place
     let mut layers = layered::diff_ids(parent).filter(|layers| !layers.is_empty()).ok_or_else(unknown)?;
     let image_layers = layers.len();
 
-    let secret = Uuid::new_v4().simple().to_string();
-    let layer = tar_of(MARKER, &secret);
-    let diff_id = Digest::of(&layer);
-    layers.push(diff_id.clone());
+    let (layer, tar) = add_layer(&mut layers, None);
     let mut settings = parent.config.clone().unwrap_or_default();
     // A user's image can have the label too. That does no harm as long as no exchanged layer counts as ordinary.
     if exchanged::base_of(Some(&settings)).is_none_or(|base| base.layers > image_layers) {
-        let id = ImageId(parent.id.clone().unwrap_or_default());
+        let id = parent.id.clone().map(ImageId);
         exchanged::mark(&mut settings, &OrdinaryBase { id, layers: image_layers });
     }
     let config = layered::config(parent, &settings, &layers, &jiff::Timestamp::now().to_string());
-    load_on_present(&parts.api, draft, config, image_layers, layer).await?;
+    load_on_present(&parts.api, draft, config, image_layers, vec![tar]).await?;
 
-    let exchange = Exchange { overlay, image_layers, secret, diff_id: diff_id.to_string() };
+    let exchange = Exchange { overlay, image_layers, layer };
     let sought = exchange.clone();
     let directory =
         parts.supervisors.in_layers(exchange.overlay.home(), |store| store.find_placeholder(sought)).await?;
     Ok(Placeholder { exchange, directory })
+}
+
+/// Puts a new placeholder on top of `layers`, and returns it with its tar. A copy of a layer has an `origin`.
+pub(super) fn add_layer(layers: &mut Vec<Digest>, origin: Option<&Digest>) -> (PlaceholderLayer, Bytes) {
+    let secret = Uuid::new_v4().simple().to_string();
+    let tar = tar_of(MARKER, &secret);
+    let diff_id = Digest::of(&tar);
+    let ids = LayerIds {
+        diff_id: diff_id.to_string(),
+        parent: layers.last().map(Digest::to_string).unwrap_or_default(),
+        origin: origin.unwrap_or(&diff_id).to_string(),
+    };
+    layers.push(diff_id);
+    (PlaceholderLayer { secret, ids }, tar)
 }
 
 /// Swaps the placeholder's directory with the container's. The container must be idle, and must end before anything
@@ -73,6 +88,18 @@ pub(super) async fn fill(parts: &Parts, Placeholder { exchange, directory }: Pla
 pub(super) async fn sync(parts: &Parts, home: &Path) -> Result<(), EngineError> {
     let directory = home.to_owned();
     parts.supervisors.in_layers(home, |store| store.sync(directory)).await
+}
+
+/// Syncs the disk now and then. Returns only after a failure.
+pub(super) async fn keep_syncing(parts: &Parts, home: &Path) {
+    // One task syncs for all containers, because they share the file system.
+    let _only_one = parts.syncing.lock().await;
+    loop {
+        tokio::time::sleep(SYNC_EVERY).await;
+        if sync(parts, home).await.is_err() {
+            return;
+        }
+    }
 }
 
 /// Asks the Engine whether a new container of this image has a file.

@@ -10,7 +10,6 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bollard::models::ContainerStateStatusEnum::{DEAD, REMOVING};
 use longshore_engine::{Committed, ContainerName, EngineError, SnapshotForm, SnapshotWay};
@@ -18,14 +17,11 @@ use longshore_protocol::SnapshotId;
 use longshore_supervisor::wire::MARKER;
 
 use super::placeholder::{self, Subject};
-use super::{ordinary, trial};
+use super::{directories, ordinary, trial};
 use crate::images::{exchanged, sync_by_engine};
 use crate::lifecycle;
 use crate::parts::Parts;
 use crate::snapshots::{self, Placeholder, Prepared, Reach};
-
-/// The pause between two syncs while a step runs. Its child then waits only for what it wrote last.
-const SYNC_EVERY: Duration = Duration::from_secs(1);
 
 /// Prepares an exchange in the background. If that fails, [`seal`] tries again and reports why.
 pub(crate) fn expect(parts: &Arc<Parts>, container: &ContainerName) {
@@ -42,19 +38,8 @@ pub(crate) fn expect(parts: &Arc<Parts>, container: &ContainerName) {
         }
         prepared.placeholder = Some(prepare(&parts, &subject, &mut prepared).await.ok()?);
         drop(prepared);
-        preparation.has_ended.run_until_cancelled(keep_syncing(&parts, &home)).await
+        preparation.has_ended.run_until_cancelled(placeholder::keep_syncing(&parts, &home)).await
     })));
-}
-
-async fn keep_syncing(parts: &Parts, home: &Path) {
-    // One task syncs for all containers, because they share the file system.
-    let _only_one = parts.syncing.lock().await;
-    loop {
-        tokio::time::sleep(SYNC_EVERY).await;
-        if placeholder::sync(parts, home).await.is_err() {
-            return;
-        }
-    }
 }
 
 /// Syncs the Engine's disk, even if the viewer has failed.
@@ -228,6 +213,6 @@ impl Seal<'_> {
     }
 
     async fn size_of(&self, image: &str) -> Option<u64> {
-        Box::pin(ordinary::top_layer_bytes(self.parts, image)).await
+        Box::pin(directories::top_layer_bytes(self.parts, image)).await
     }
 }

@@ -9,11 +9,12 @@ const LABEL: &str = "longshore.exchanged-above";
 /// The ordinary image below an image's exchanged layers. `None` if it has no such layers.
 pub(crate) fn base_of(config: Option<&ImageConfig>) -> Option<OrdinaryBase> {
     let (layers, id) = config?.labels.as_ref()?.get(LABEL)?.split_once(' ')?;
-    Some(OrdinaryBase { id: ImageId(id.to_owned()), layers: layers.parse().ok()? })
+    Some(OrdinaryBase { id: (!id.is_empty()).then(|| ImageId(id.to_owned())), layers: layers.parse().ok()? })
 }
 
 pub(crate) fn mark(config: &mut ImageConfig, base: &OrdinaryBase) {
-    config.labels.get_or_insert_default().insert(LABEL.to_owned(), format!("{} {}", base.layers, base.id.0));
+    let id = base.id.as_ref().map_or("", |id| &id.0);
+    config.labels.get_or_insert_default().insert(LABEL.to_owned(), format!("{} {id}", base.layers));
 }
 
 pub(crate) fn unmarked(mut config: ImageConfig) -> ImageConfig {

@@ -114,7 +114,8 @@ impl Storage {
         base: &OrdinaryBase,
     ) -> Result<Present, EngineError> {
         if self.layout(Route::Quick).await?.needs_whole {
-            return self.present(images, &image.layers, std::slice::from_ref(&base.id.0), Route::Quick).await;
+            let hint = base.id.clone().map(|id| id.0);
+            return self.present(images, &image.layers, hint.as_slice(), Route::Quick).await;
         }
         Ok(Present { count: base.layers.min(image.layers.len()), ..Present::default() })
     }

@@ -28,8 +28,8 @@ use crate::images::{EMPTY_IMAGE, ensure_empty_image};
 /// The viewer needs these capabilities to read files of any owner, and the overlay's `trusted.` attributes.
 const CAPABILITIES: [&str; 2] = ["DAC_OVERRIDE", "SYS_ADMIN"];
 
-/// An exchange also resets the owner and mode of a container's root directory.
-const CAPABILITIES_TO_EXCHANGE: [&str; 2] = ["CHOWN", "FOWNER"];
+/// A layer from another host can have files of any owner, mode and type.
+const CAPABILITIES_TO_EXCHANGE: [&str; 5] = ["CHOWN", "FOWNER", "FSETID", "MKNOD", "SETFCAP"];
 
 /// The timeout for the viewer to connect. The viewer connects within a millisecond, or within seconds on a host that is
 /// swapping. A step is waiting meanwhile.

@@ -9,6 +9,7 @@ use std::path::Path;
 use bytes::Bytes;
 use longshore_protocol::SnapshotId;
 use longshore_supervisor::full_disk::{is_out_of_bytes, is_out_of_inodes};
+pub use longshore_supervisor::overlay::LayerFormat;
 use tokio::sync::mpsc;
 
 pub use self::digest::Digest;
@@ -26,14 +27,30 @@ pub trait Layers {
         scratch: &Path,
     ) -> impl Future<Output = Result<Vec<LayerReader>, EngineError>> + Send;
 
-    /// Packs the directory of any layer of an image that has [exchanged layers](Layered::exchanged_above). The tar has
-    /// a new diff id. It is complete only if the image still exists after it was read. Returns `None` if the image must
-    /// be [made ordinary](crate::Snapshots::make_ordinary) instead.
+    /// Packs the directory of any layer of an image that has [exchanged layers](Layered::exchanged_above). A tar has
+    /// a new diff id. The archive is complete only if the image still exists after it was read. Returns `None` if the
+    /// image must be [made ordinary](crate::Snapshots::make_ordinary) instead.
     fn pack_layer(
         &self,
         image: &Layered,
         index: usize,
+        format: LayerFormat,
     ) -> impl Future<Output = Result<Option<LayerReader>, EngineError>> + Send;
+
+    /// The *origins* of the exchanged layers at the top of an image, lowest first. An origin is a layer's diff id on
+    /// the Engine where a step wrote it, and identifies its copies on all Engines.
+    fn origins(&self, image: &Layered) -> impl Future<Output = Result<Vec<Digest>, EngineError>> + Send;
+
+    /// The diff ids of this Engine's copies of as many of the first [`origins`](Self::origins) as it has. Fails if
+    /// layers cannot be exchanged here.
+    fn find_copies(&self, origins: &[Digest]) -> impl Future<Output = Result<Vec<Digest>, EngineError>> + Send;
+
+    /// Like [`load`](Self::load), but `pieces` has [dumps](LayerFormat::Dump), which become exchanged layers.
+    fn restore(
+        &self,
+        restore: Restore<'_>,
+        pieces: mpsc::Receiver<LayerPiece>,
+    ) -> impl Future<Output = Result<(), EngineError>> + Send;
 
     /// How many of these layers the Engine has, counted from the lowest. If the Engine cannot look up individual
     /// layers, only the layers of the images in `hints` are considered. Fails with [`EngineError::LayerLost`] if the
@@ -86,16 +103,16 @@ impl Layered {
     }
 }
 
-/// The ordinary image on which the lowest exchanged layer of an image was made.
+/// The ordinary layers below the lowest exchanged layer of an image.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OrdinaryBase {
-    /// The image's id. The image may have been removed since, but its layers stay.
-    pub id: ImageId,
-    /// How many layers it has.
+    /// An ordinary image that begins with these layers, if one is known. It may have been removed since.
+    pub id: Option<ImageId>,
+    /// How many layers there are.
     pub layers: usize,
 }
 
-/// A reader for a layer's uncompressed tar. A read may block on disk I/O, but never waits for another task.
+/// A reader for a layer's uncompressed archive. A read may block on disk I/O, but never waits for another task.
 pub type LayerReader = Box<dyn Read + Send>;
 
 /// How layers are exported from an Engine and imported into it.
@@ -136,12 +153,27 @@ pub struct Load<'a> {
     pub scratch: &'a Path,
 }
 
+/// Describes the snapshot that [`Layers::restore`] creates.
+#[derive(Clone, Copy, Debug)]
+pub struct Restore<'a> {
+    /// The snapshot's name.
+    pub snapshot: &'a SnapshotId,
+    /// The snapshot's OCI configuration. Its diff ids do not matter.
+    pub config: &'a Bytes,
+    /// The snapshot's ordinary layers.
+    pub base: &'a OrdinaryBase,
+    /// The diff ids of the layers that the Engine has: those of `base`, and any [copies](Layers::find_copies).
+    pub present: &'a [Digest],
+    /// The origins of the other layers.
+    pub missing: &'a [Digest],
+}
+
 /// One message in the stream that delivers missing layers to an Engine. The lowest layer is sent first.
 #[derive(Clone, Debug)]
 pub enum LayerPiece {
-    /// The next layer begins. Its uncompressed tar has this many bytes.
+    /// The next layer begins. Its uncompressed archive has this many bytes.
     Begin(u64),
-    /// The next bytes of the current layer's tar.
+    /// The next bytes of the current layer's archive.
     Data(Bytes),
     /// All layers were sent, and the sender found them intact.
     End,

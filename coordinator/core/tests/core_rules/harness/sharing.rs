@@ -16,7 +16,7 @@ pub(crate) fn image() -> ImageHash {
 }
 
 pub(crate) fn location() -> Location {
-    Location::Blobs { manifest: BlobHash::of(b"manifest"), parts: vec![BlobHash::of(b"layer")] }
+    Location::Blobs { manifest: BlobHash::of(b"manifest"), parts: vec![BlobHash::of(b"layer")], exchanged: false }
 }
 
 /// The decision's commands about images and snapshots, formatted like `a: push`.
@@ -111,7 +111,7 @@ impl TestCore {
         self.transfer(worker, snapshot, TransferEnd::Failed { fault, reason: "it broke".to_owned() })
     }
 
-    fn transfer(&mut self, worker: &'static str, snapshot: &SnapshotId, end: TransferEnd) -> Decision {
+    pub(crate) fn transfer(&mut self, worker: &'static str, snapshot: &SnapshotId, end: TransferEnd) -> Decision {
         let transfer = Transfer { snapshot: snapshot.clone(), end, bytes: 0, took_ms: 1, retried: Vec::new() };
         self.event(worker, Event::Transfer(transfer))
     }

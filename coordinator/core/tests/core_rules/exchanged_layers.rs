@@ -1,0 +1,78 @@
+//! People, earlier releases and hosts that commit never get exchanged layers.
+
+use longshore_core::Decision;
+use longshore_pipeline::{PlannedStep, SnapshotRule};
+use longshore_protocol::control::Control;
+use longshore_protocol::transfer::{Location, TransferEnd, TransferFault};
+use longshore_protocol::{BlobHash, SnapshotId};
+
+use crate::harness::{ReadDecision, TestCore, cached, child, claim, orders, step};
+
+fn kept(step: PlannedStep) -> PlannedStep {
+    PlannedStep { snapshot: SnapshotRule::Always, ..step }
+}
+
+/// The `may_exchange` of each push that a decision orders.
+fn pushes(decision: &Decision) -> Vec<bool> {
+    let may_exchange = |control: &Control| match control {
+        Control::Push(push) => Some(push.may_exchange),
+        _ => None,
+    };
+    decision.commands().iter().filter_map(|(_, control)| may_exchange(control)).collect()
+}
+
+/// Host `a` has pushed the exchanged layers of a step with many children, and `b` is fetching them.
+fn pushed_exchanged() -> (TestCore, SnapshotId) {
+    let mut core = TestCore::new();
+    core.join_newest("a", 1);
+    core.join_newest("b", 1);
+    let children = (0..9).map(|n| child(&format!("c{n}"), "s"));
+    let (run, submitted) = core.submit([step("s")].into_iter().chain(children).collect());
+    assert_eq!(pushes(&core.pass_first("a", &submitted)), [true]);
+    let snapshot = core.snapshot_of(run, "s");
+    let to = Location::Blobs { manifest: BlobHash::of(b"dumps"), parts: Vec::new(), exchanged: true };
+    assert_eq!(orders(&core.transfer("a", &snapshot, TransferEnd::Pushed { to })), ["b: fetch"]);
+    (core, snapshot)
+}
+
+#[test]
+fn p23_a_host_that_cannot_take_exchanged_layers_gets_ordinary_ones_at_once() {
+    let (mut core, snapshot) = pushed_exchanged();
+    assert_eq!(pushes(&core.transfer_failed("b", &snapshot, TransferFault::CannotFetch)), [false]);
+    assert_eq!(orders(&core.pushed("a", &snapshot)), ["b: fetch"]);
+}
+
+#[test]
+fn p28_an_earlier_release_is_never_told_to_fetch_exchanged_layers() {
+    let (mut core, snapshot) = pushed_exchanged();
+    let joined = core.join_host("old", 1, "default");
+    assert_eq!((orders(&joined), pushes(&joined)), (vec!["a: push".to_owned()], vec![false]));
+    assert_eq!(orders(&core.pushed("a", &snapshot)), ["old: fetch"]);
+}
+
+#[test]
+fn p28_a_step_exchanges_unless_a_person_or_an_earlier_release_may_use_its_image() {
+    for (parent, engine_of_old, expected) in
+        [(step("s"), "e", true), (step("s"), "a", false), (kept(step("s")), "e", false)]
+    {
+        let mut core = TestCore::new();
+        core.join_newest("a", 1);
+        core.join_current("old", engine_of_old, 1);
+        assert_eq!(core.submit(vec![parent, child("c", "s")]).1.first_job().may_exchange, expected);
+    }
+}
+
+#[test]
+fn p25_a_kept_snapshot_comes_neither_from_a_running_exchange_nor_from_its_record() {
+    for has_ended in [false, true] {
+        let mut core = TestCore::new();
+        core.join_newest("a", 4);
+        let (_, first) = core.submit_resolved(vec![cached(step("s")), child("c", "s")]);
+        if has_ended {
+            core.pass_first("a", &first);
+            core.records.values_mut().next().unwrap().shared.result.may_be_exchanged = true;
+        }
+        let (run, second) = core.submit_resolved(vec![kept(cached(step("s"))), child("c", "s")]);
+        assert_eq!(second.dispatched(), [claim(run, "s", 1)]);
+    }
+}

@@ -1,0 +1,126 @@
+//! A *dump* is a layer's directory as it moves between workers. Unlike an OCI tar it keeps holes, and has the overlay's
+//! own marks for deletions. It has names instead of paths, so [restoring](super::restore) it cannot leave a directory.
+//!
+//! A dump is a series of [`Item`]s, each a line of JSON. Dumps are stored, so a change needs a new media type.
+
+use std::fs::{self, File};
+use std::io::{self, Read as _, Write};
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+
+use rustix::fs::{SeekFrom, seek};
+use rustix::io::Errno;
+use serde::{Deserialize, Serialize};
+
+use super::tree::{self, Archive, LayerFile};
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Item {
+    /// Creates something in the directory that is open. All but a hard link stay open until their `Close`.
+    Create(Vec<u8>, Kind),
+    /// A part of the open file. Its bytes follow the line.
+    Data {
+        offset: u64,
+        length: u64,
+    },
+    Close(Properties),
+    End,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Kind {
+    Directory,
+    File {
+        size: u64,
+    },
+    Symlink(Vec<u8>),
+    /// A pipe, a device or a whiteout.
+    Node {
+        mode: u32,
+        device: u64,
+    },
+    /// Has the path of an earlier item that [`is_linked`](Properties::is_linked).
+    HardLink(Vec<u8>),
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Properties {
+    pub(super) mode: u32,
+    pub(super) uid: u32,
+    pub(super) gid: u32,
+    /// Seconds and nanoseconds.
+    pub(super) mtime: (i64, i64),
+    pub(super) attributes: Vec<(Vec<u8>, Vec<u8>)>,
+    /// Whether hard links to this file may follow.
+    pub(super) is_linked: bool,
+}
+
+pub(super) fn dump(layer: &Path, out: impl Write) -> io::Result<()> {
+    let mut dump = Dump(out);
+    tree::read(layer, &mut dump)?;
+    dump.write(&Item::End)?;
+    dump.0.flush()
+}
+
+struct Dump<W>(W);
+
+impl<W: Write> Archive for Dump<W> {
+    fn add(&mut self, file: &LayerFile) -> io::Result<()> {
+        let LayerFile { path, on_host, about, link_to, .. } = file;
+        let bytes = |path: &Path| path.as_os_str().as_bytes().to_vec();
+        let create = |kind| Item::Create(path.file_name().unwrap_or_default().as_bytes().to_vec(), kind);
+        if let Some(first) = link_to {
+            return self.write(&create(Kind::HardLink(bytes(first))));
+        } else if about.is_dir() {
+            return self.write(&create(Kind::Directory));
+        } else if about.is_file() {
+            self.write(&create(Kind::File { size: about.len() }))?;
+            self.write_data(&File::open(on_host)?, about.len())?;
+        } else if about.is_symlink() {
+            self.write(&create(Kind::Symlink(bytes(&fs::read_link(on_host)?))))?;
+        } else {
+            self.write(&create(Kind::Node { mode: about.mode(), device: about.rdev() }))?;
+        }
+        self.leave(file)
+    }
+
+    fn leave(&mut self, LayerFile { about, attributes, .. }: &LayerFile) -> io::Result<()> {
+        self.write(&Item::Close(Properties {
+            mode: about.mode() & 0o7777,
+            uid: about.uid(),
+            gid: about.gid(),
+            mtime: (about.mtime(), about.mtime_nsec()),
+            attributes: attributes.clone().into_iter().collect(),
+            is_linked: !about.is_dir() && about.nlink() > 1,
+        }))
+    }
+}
+
+impl<W: Write> Dump<W> {
+    fn write(&mut self, item: &Item) -> io::Result<()> {
+        serde_json::to_writer(&mut self.0, item)?;
+        self.0.write_all(b"\n")
+    }
+
+    /// Writes the parts of a file that are not holes.
+    fn write_data(&mut self, file: &File, size: u64) -> io::Result<()> {
+        let mut end = 0;
+        while end < size {
+            let offset = match seek(file, SeekFrom::Data(end)) {
+                Err(Errno::NXIO) => break, // the file ends with a hole
+                offset => offset?,
+            };
+            end = seek(file, SeekFrom::Hole(offset))?;
+            seek(file, SeekFrom::Start(offset))?;
+            let length = end - offset;
+            self.write(&Item::Data { offset, length })?;
+            if io::copy(&mut file.take(length), &mut self.0)? != length {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+        }
+        Ok(())
+    }
+}
