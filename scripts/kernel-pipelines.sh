@@ -46,7 +46,7 @@ chain() {
 }
 
 fan_out() {
-    local n used
+    local n used snapshot
     submit fan-out
     ends_with 0
     for n in 1 2 3 4; do [ "$(value "child[n=$n]" files)" = "$n parent" ]; done
@@ -54,6 +54,10 @@ fan_out() {
     # helper container.
     used=$(containers 'child[n='{1,2,3,4}']')
     [ "$used" -lt 4 ]
+    # Both workers must also be allowed to exchange layers. Remove the snapshot, so that the next one makes its own.
+    snapshot=$(field parent '.attempts[0].snapshot').local
+    docker image inspect "$snapshot"
+    docker rmi --force "$snapshot"
 }
 
 memory_kill() {

@@ -3,6 +3,7 @@ name: fan-out
 steps:
   - name: parent
     image: busybox:latest
+    cache: true
     run: mkdir /work; touch /work/parent
   - name: child
     from: parent

@@ -33,10 +33,9 @@ impl Chain {
 mod tests {
     use super::*;
 
-    fn is_worth(ran_ms: u64, commit_ms: u64, create_ms: u64) -> bool {
+    fn is_worth(ran_ms: u64, commit_ms: u64) -> bool {
         let mut costs = Costs::default();
         costs.add_commit(Duration::from_millis(commit_ms));
-        costs.add_create(Duration::from_millis(create_ms));
         Chain { ran_ms }.is_worth_a_commit(&costs)
     }
 
@@ -44,16 +43,16 @@ mod tests {
     fn short_steps_are_never_committed_and_a_ten_minute_build_always_is() {
         assert!(!Chain { ran_ms: 1_500 }.is_worth_a_commit(&Costs::default()));
         assert!(Chain { ran_ms: 600_000 }.is_worth_a_commit(&Costs::default()));
-        assert!(is_worth(600_000, 10_000, 250) && !is_worth(60_000, 10_000, 250));
+        assert!(is_worth(600_000, 10_000) && !is_worth(60_000, 10_000));
     }
 
     #[test]
     fn a_checkpoint_also_costs_a_new_container() {
-        assert!(!is_worth(7_000, 100, 250) && is_worth(7_001, 100, 250));
+        assert!(!is_worth(7_000, 100) && is_worth(7_001, 100));
     }
 
     #[test]
     fn a_fast_engine_does_not_make_short_steps_worth_a_commit() {
-        assert!(!is_worth(1_800, 1, 0) && is_worth(1_801, 1, 0));
+        assert!(!is_worth(6_800, 1) && is_worth(6_801, 1));
     }
 }

@@ -1,5 +1,5 @@
-//! How long this worker's Engine takes to commit a container and to create one. Both times differ between image stores
-//! and disks by a factor of ten, so the rules of [`chain`](crate::chain) go by what the worker has measured.
+//! How long this worker's Engine takes to make a snapshot. That differs between image stores and disks by a factor of
+//! ten, so the rule of [`chain`](crate::chain) goes by what the worker has measured.
 
 use std::time::Duration;
 
@@ -9,30 +9,24 @@ use longshore_engine::clock::averaged;
 /// all the time.
 const COMMIT_AT_LEAST: Duration = Duration::from_millis(90);
 
-/// The time that creating a container is assumed to take, until the worker has created and measured one.
-const CREATE_UNMEASURED: Duration = Duration::from_millis(250);
+/// The usual time to create a container. It is not measured, because a worker's first container takes far longer.
+const CREATE: Duration = Duration::from_millis(250);
 
-/// The moving averages of how long the Engine's recent commits and container creations took.
+/// The moving average of how long the Engine's recent commits took.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Costs {
     commit: Option<Duration>,
-    create: Option<Duration>,
 }
 
 impl Costs {
     /// How long a snapshot and a new container from it usually take.
     pub(crate) fn checkpoint(&self) -> Duration {
-        self.commit.unwrap_or_default().max(COMMIT_AT_LEAST) + self.create.unwrap_or(CREATE_UNMEASURED)
+        self.commit.unwrap_or_default().max(COMMIT_AT_LEAST) + CREATE
     }
 
     /// Records how long a successful commit took.
     pub(crate) fn add_commit(&mut self, took: Duration) {
         self.commit = Some(averaged(self.commit, took));
-    }
-
-    /// Records how long it took to create a container.
-    pub(crate) fn add_create(&mut self, took: Duration) {
-        self.create = Some(averaged(self.create, took));
     }
 }
 

@@ -12,16 +12,23 @@ use tar::{Builder, EntryType, Header};
 use super::tree::{self, Archive, LayerFile, OPAQUE};
 use crate::attributes::Attributes;
 
-/// A directory with this attribute comes after its files, or they would inherit its ACL when they are unpacked.
+const ACCESS_ACL: &[u8] = b"system.posix_acl_access";
 const DEFAULT_ACL: &[u8] = b"system.posix_acl_default";
 
+/// An ACL without entries. Setting it removes the ACL that a file inherits from its directory when it is unpacked.
+const NO_ACL: [u8; 4] = [2, 0, 0, 0];
+
 pub(super) fn pack(layer: &Path, out: impl Write) -> io::Result<()> {
-    let mut tar = Tar(Builder::new(out));
+    let mut tar = Tar { builder: Builder::new(out), has_default_acl: Vec::new() };
     tree::read(layer, &mut tar)?;
-    tar.0.into_inner()?.flush()
+    tar.builder.into_inner()?.flush()
 }
 
-struct Tar<W: Write>(Builder<W>);
+struct Tar<W: Write> {
+    builder: Builder<W>,
+    /// One entry for each directory above the next file.
+    has_default_acl: Vec<bool>,
+}
 
 impl<W: Write> Archive for Tar<W> {
     fn add(&mut self, file: &LayerFile) -> io::Result<()> {
@@ -29,8 +36,9 @@ impl<W: Write> Archive for Tar<W> {
             let name = file.path.file_name().unwrap_or_default();
             return self.write_whiteout(&file.path.with_file_name(OsString::from_iter([".wh.".as_ref(), name])));
         }
-        if !file.attributes.contains_key(DEFAULT_ACL) {
-            self.write(file)?;
+        self.write(file)?;
+        if file.about.is_dir() {
+            self.has_default_acl.push(file.attributes.contains_key(DEFAULT_ACL));
         }
         if file.about.is_dir() && file.attributes.get(OPAQUE).is_some_and(|value| value == b"y") {
             self.write_whiteout(&file.path.join(".wh..wh..opq"))?;
@@ -38,20 +46,27 @@ impl<W: Write> Archive for Tar<W> {
         Ok(())
     }
 
-    fn leave(&mut self, directory: &LayerFile) -> io::Result<()> {
-        if directory.attributes.contains_key(DEFAULT_ACL) { self.write(directory) } else { Ok(()) }
+    fn leave(&mut self, _: &LayerFile) -> io::Result<()> {
+        self.has_default_acl.pop();
+        Ok(())
     }
 }
 
 impl<W: Write> Tar<W> {
     fn write_whiteout(&mut self, path: &Path) -> io::Result<()> {
-        TarEntry::new(path, EntryType::Regular).append(&mut self.0, io::empty())
+        TarEntry::new(path, EntryType::Regular).append(&mut self.builder, io::empty())
     }
 
     fn write(&mut self, LayerFile { path, on_host, about, attributes, link_to }: &LayerFile) -> io::Result<()> {
         let Some(kind) = entry_type(about) else { return Ok(()) };
         let mut entry = TarEntry::new(path, kind);
-        entry.describe(about, attributes)?;
+        let mut attributes = attributes.clone();
+        if self.has_default_acl.last() == Some(&true) && !about.is_symlink() {
+            for inherited in [ACCESS_ACL].into_iter().chain(about.is_dir().then_some(DEFAULT_ACL)) {
+                attributes.entry(inherited.to_vec()).or_insert_with(|| NO_ACL.to_vec());
+            }
+        }
+        entry.describe(about, &attributes)?;
         if let Some(first) = link_to {
             entry.header.set_entry_type(EntryType::Link);
             entry.link_to(first);
@@ -60,10 +75,10 @@ impl<W: Write> Tar<W> {
         } else if about.is_file() {
             entry.header.set_size(about.len());
             let mut content = File::open(on_host)?.take(about.len());
-            entry.append(&mut self.0, &mut content)?;
+            entry.append(&mut self.builder, &mut content)?;
             return if content.limit() == 0 { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) };
         }
-        entry.append(&mut self.0, io::empty())
+        entry.append(&mut self.builder, io::empty())
     }
 }
 

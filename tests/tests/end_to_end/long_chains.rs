@@ -13,8 +13,8 @@ use longshore_tests::engine::{docker, layers};
 const PARKED_STEPS: usize = 1_000;
 
 /// Once a chain's commands have run this long in total, a commit is worthwhile. The value is twenty times the shortest
-/// commit (`docs/internals/decisions/snapshots.md`).
-const COMMIT_WORTH_MS: u64 = 20 * 90;
+/// checkpoint (`docs/internals/decisions/snapshots.md`).
+const COMMIT_WORTH_MS: u64 = 20 * (90 + 250);
 
 /// The length of the chain that is committed at each step. It is long enough for its image to be flattened twice.
 /// `LONGSHORE_CHAIN_STEPS=1000` runs a thousand steps, but at 0.5 s or more per start and commit, that would take a
@@ -25,21 +25,21 @@ const RESTORED_STEPS: usize = 260;
 const LAYERS_MAX: usize = 100;
 
 #[tokio::test]
-async fn a_chain_of_a_thousand_steps_passes_in_one_container() {
+async fn a_chain_of_a_thousand_steps_changes_its_container_only_at_checkpoints() {
     let fleet = Fleet::new().worker("one", 1).start().await;
     let began = Instant::now();
     let run = fleet.submit(&chain(PARKED_STEPS, "auto")).await;
     let view = run.settles_within(Duration::from_mins(15), RunOutcome::Passed).await;
     let took = began.elapsed();
-    println!("{PARKED_STEPS} steps in one container: {took:?}, {:?} a step", took / 1_000);
+    println!("{PARKED_STEPS} steps: {took:?}, {:?} a step", took / 1_000);
 
     assert_eq!(run.log(&format!("s{}", PARKED_STEPS - 1)).await, expected(PARKED_STEPS));
     let containers: BTreeSet<_> = attempts(&view).filter_map(|attempt| attempt.container.clone()).collect();
-    assert_eq!(containers.len(), 1, "{containers:?}");
     // The steps are short, so there may be only as many commits as their total running time justifies.
     let commits = attempts(&view).filter(|attempt| attempt.snapshot.is_some()).count() as u64;
     let ran_ms: u64 = attempts(&view).filter_map(|attempt| attempt.phases).map(|phases| phases.exec_ms).sum();
     assert!(commits <= 1 + ran_ms / COMMIT_WORTH_MS, "{commits} commits of {ran_ms} ms");
+    assert_eq!(containers.len() as u64, 1 + commits, "{containers:?}");
     fleet.check_and_stop().await;
 }
 

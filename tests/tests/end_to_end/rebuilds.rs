@@ -47,14 +47,14 @@ steps:
 #[tokio::test]
 async fn a_lost_container_costs_the_short_steps_since_the_last_commit_and_not_the_build() {
     let fleet = Fleet::new().worker("one", 1).start().await;
-    // Five seconds are more than twenty times the expected commit, so the build is committed. The short steps are not.
+    // Seven seconds are more than twenty checkpoints, so the build is committed. The short steps are not.
     let run = fleet
         .submit(
             r#"
 name: lost
 defaults: {image: "longshore-test/busybox:latest"}
 steps:
-  - {name: build, run: "sleep 5; echo build > /trail"}
+  - {name: build, run: "sleep 7; echo build > /trail"}
   - {name: short, from: build, run: "echo short >> /trail"}
   - {name: shorter, from: short, run: "echo shorter >> /trail"}
   - name: last
@@ -76,8 +76,8 @@ steps:
     assert!(build.attempts[0].snapshot.is_some(), "committed because it ran long: {build:#?}");
     let short = ["short", "shorter"].map(|name| step(&view, name));
     let ran_ms: u64 = short.iter().filter_map(|step| step.attempts[0].phases).map(|phases| phases.exec_ms).sum();
-    // On a slow machine the short steps may run for 1.8 s, which is long enough to justify a commit.
-    for step in short.iter().filter(|_| ran_ms < 1_800) {
+    // On a slow machine the short steps may run for 6.8 s, which is long enough to justify a commit.
+    for step in short.iter().filter(|_| ran_ms < 6_800) {
         assert_eq!((step.attempts.len(), step.rebuilds.len()), (1, 1), "{step:#?}");
         assert!(step.attempts[0].snapshot.is_none(), "a short step is not committed: {step:#?}");
     }

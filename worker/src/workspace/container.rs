@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use longshore_engine::{ContainerName, ContainerSpec, Created, Engine, EngineError};
-use tokio::time::Instant;
 
 use crate::metrics::PHASE_SECONDS;
 use crate::state::context::Context;
@@ -15,7 +14,6 @@ pub(crate) async fn create<E: Engine>(context: &Context<E>, spec: &ContainerSpec
     context.containers.add(&spec.name);
     let call = || async {
         let _permit = context.call_limits.start.acquire().await;
-        let began = Instant::now();
         match context.engine.create(spec).await {
             // Replace the existing container. The container was created by an earlier try that got no response, or
             // before a restart of the worker. No other attempt refers to this container, so nothing in the container
@@ -24,7 +22,7 @@ pub(crate) async fn create<E: Engine>(context: &Context<E>, spec: &ContainerSpec
                 context.engine.destroy(&spec.name).await?;
                 context.engine.create(spec).await
             }
-            answer => answer.inspect(|_| context.costs().add_create(began.elapsed())),
+            answer => answer,
         }
     };
     context.retrying("create", call).await

@@ -1,5 +1,5 @@
-//! Tests how a worker keeps a step's files for later steps, and for how long: in a parked container, in a snapshot, in
-//! both or in neither.
+//! Tests how a worker keeps a step's files for later steps, and for how long: in a parked container, in a snapshot, or
+//! not at all.
 
 use std::time::Duration;
 
@@ -23,9 +23,9 @@ async fn the_job_says_which_files_are_kept() {
     for (name, handover, parked) in [
         ("nothing", Handover::Nothing, false),
         ("live", Handover::Live, true),
-        ("snapshot", Handover::Snapshot, true),
+        ("snapshot", Handover::Snapshot, false),
         ("always", Handover::Always, false),
-        ("cached", Handover::Cached { id: key.clone() }, true),
+        ("cached", Handover::Cached { id: key.clone() }, false),
     ] {
         let job = Job { handover: handover.clone(), ..fleet.job(name, "true") };
         let own = SnapshotId::ephemeral(&fence(&job, &worker.id));
@@ -126,7 +126,7 @@ async fn a_ten_minute_build_is_committed_and_the_short_steps_after_it_are_not() 
     assert_eq!((&fetch.result.snapshot, fetch.result.parked), (&None, true));
     let build = live(fleet.child("build", "work 600; echo built > /f", &fetch));
     let build = fleet.run_job(&build).await;
-    assert!(build.result.snapshot.is_some() && build.result.parked, "{build:?}");
+    assert!(build.result.snapshot.is_some() && !build.result.parked, "{build:?}");
 
     let mut last = build.clone();
     for n in 0..5 {
@@ -135,30 +135,16 @@ async fn a_ten_minute_build_is_committed_and_the_short_steps_after_it_are_not() 
         assert_eq!((&last.result.snapshot, last.result.parked), (&None, true), "{n}");
     }
     // The durations of the short steps add up until another commit is worth its cost.
-    let short = live(fleet.child("the last short", "work 1.5; true", &last));
+    let short = live(fleet.child("the last short", "work 6.5; true", &last));
     let checkpoint = fleet.run_job(&short).await;
-    assert!(checkpoint.result.snapshot.is_some() && checkpoint.result.parked, "{checkpoint:?}");
+    assert!(checkpoint.result.snapshot.is_some() && !checkpoint.result.parked, "{checkpoint:?}");
     assert_eq!(fleet.engine.calls("commit"), 2);
-    assert_eq!(fleet.engine.calls("create"), 1);
+    assert_eq!(fleet.engine.calls("create"), 2);
 
     // Whatever is lost later, the build is not repeated.
     let again = fleet.child("again", "cat /f; [ ! -e /more ] || echo a short step", &build);
     let (finished, text) = fleet.run_and_read(&again).await;
     assert_eq!((finished.result.outcome, text.as_str()), (Outcome::Passed, "built\n"));
-    worker.stop().await;
-}
-
-/// Each commit of a container rewrites everything that has changed since the container was created.
-#[tokio::test]
-async fn a_heavy_chain_of_commits_continues_in_new_containers() {
-    let mut fleet = Fleet::new().await;
-    let (worker, _) = fleet.started().await;
-    let handover = |job: Job| Job { handover: Handover::Snapshot, ..job };
-    fleet.engine.takes("commit", Duration::from_secs(1));
-    let heavy = fleet.run_job(&handover(fleet.job("heavy", "head -c 50000000 /dev/zero > /big"))).await;
-    assert!(heavy.result.snapshot.is_some() && !heavy.result.parked, "{heavy:?}");
-    let light = fleet.run_job(&handover(fleet.child("light", "echo x > /f", &heavy))).await;
-    assert!(light.result.snapshot.is_some() && light.result.parked, "its own layer is small again: {light:?}");
     worker.stop().await;
 }
 

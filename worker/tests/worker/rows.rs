@@ -41,7 +41,7 @@ async fn rows_share_a_container_and_leave_nothing_for_the_next_sibling() {
     }
     let plain = fleet.child("plain", "[ ! -e /dev/longshore-step/row ]; [ -z \"$LONGSHORE_ROW\" ]", &parent);
     assert_eq!(fleet.run_job(&plain).await.result.outcome, Outcome::Passed);
-    assert_eq!(["create", "inject"].map(|call| fleet.engine.calls(call)), [1, 0]);
+    assert_eq!(["create", "inject"].map(|call| fleet.engine.calls(call)), [3, 0], "parent, rows, plain");
     worker.stop().await;
 }
 

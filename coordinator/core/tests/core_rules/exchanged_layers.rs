@@ -45,8 +45,9 @@ fn p23_a_host_that_cannot_take_exchanged_layers_gets_ordinary_ones_at_once() {
 #[test]
 fn p28_an_earlier_release_is_never_told_to_fetch_exchanged_layers() {
     let (mut core, snapshot) = pushed_exchanged();
-    let joined = core.join_host("old", 1, "default");
-    assert_eq!((orders(&joined), pushes(&joined)), (vec!["a: push".to_owned()], vec![false]));
+    core.join_host("old", 1, "default");
+    let later = core.ticks(1);
+    assert_eq!((orders(&later), pushes(&later)), (vec!["a: push".to_owned()], vec![false]));
     assert_eq!(orders(&core.pushed("a", &snapshot)), ["old: fetch"]);
 }
 
