@@ -167,6 +167,8 @@ for release in "${releases[@]}"; do
     check "$release: the same in Postgres" with_new_state on_postgres fleet_is_upgraded
     check "$release: its local runs open" with_new_state local_runs_open
     [ "$release" = 0.1.0 ] || check "$release: today's \`up\` has its runs and tokens" with_new_state up_is_upgraded
+    [ "$release" = 0.1.0 ] || check "$release: snapshots move between its worker and today's" \
+        env "RELEASED_BINARY=$old" "$root/scripts/test-hosts.sh" -o python_files=mixed_releases.py
     [[ $release == 0.[12].0 ]] || check "$release: today's fleet continues with its repositories" \
         env "RELEASED_BINARY=$old" "$root/scripts/test-forge.sh" -o python_files=upgrade.py
 done

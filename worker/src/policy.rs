@@ -26,8 +26,8 @@
 //! kind and it is the oldest. Each kind has further reasons:
 //!
 //! - A parked container is removed if it cannot be cleaned, cannot take its child's limits or does not fit the child,
-//!   or if a second child is waiting for it. It is committed first, unless nobody needs its files. The files are lost if
-//!   that commit fails, or if a stopping worker runs out of time.
+//!   or if a second child is waiting for it. It is committed first, unless nobody needs its files. The files are lost
+//!   if that commit fails, or if a stopping worker runs out of time.
 //! - A spare container is removed if a sibling's changes cannot be undone, if it cannot take a sibling's limits, or
 //!   when its snapshot is removed. It is also removed if the sibling [may be committed](may_be_committed), and the
 //!   commit would lose details of the restored files.
@@ -207,7 +207,8 @@ pub(crate) fn snapshot_form(may_exchange: bool) -> SnapshotForm {
 }
 
 /// The kind of image that a step must start from. A row must not see whether its files are the parent's own inodes, as
-/// git's index would. A sandbox is committed while it lives, and such a layer cannot be packed on top of exchanged ones.
+/// git's index would. A sandbox is committed while it lives, and such a layer cannot be packed on top of exchanged
+/// ones.
 pub(crate) fn base_form(job: &Job) -> SnapshotForm {
     let features = &job.spec.features;
     if features.row.is_some() || features.sandbox.is_some() { SnapshotForm::Ordinary } else { SnapshotForm::Fastest }

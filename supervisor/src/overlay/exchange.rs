@@ -26,7 +26,7 @@ pub struct PlaceholderLayer {
 impl PlaceholderLayer {
     /// Finds the layer's directory in `home`. Finding the secret there also proves that this process sees the Engine's
     /// real directory, and not another one at the same path.
-    pub(super) fn find(&self, home: &Path) -> io::Result<PathBuf> {
+    fn find(&self, home: &Path) -> io::Result<PathBuf> {
         let found = layers_in(home)?.find(|layer| self.is_at(layer).unwrap_or(false));
         let found = found.ok_or_else(|| io::Error::other("a new layer did not appear among the Engine's layers"))?;
         if fs::symlink_metadata(found.join(MARKER))?.uid() != 0 {
@@ -81,16 +81,12 @@ pub struct Exchange {
 }
 
 impl Exchange {
-    /// Finds the placeholder's directory among the layers beside the container's own.
-    pub(super) fn find_placeholder(&self) -> io::Result<PathBuf> {
-        self.overlay.check_rights()?;
-        self.layer.find(self.overlay.home())
-    }
-
     /// Swaps the two directories atomically. After an error they are where they were.
-    pub(super) fn swap(&self, placeholder: &Path) -> io::Result<()> {
+    pub(super) fn swap(&self) -> io::Result<()> {
+        self.overlay.check_rights()?;
+        let placeholder = &self.layer.find(self.overlay.home())?;
         let Overlay { upper, lower, .. } = &self.overlay;
-        if !self.layer.is_at(placeholder)? || lower.len() < self.image_layers {
+        if lower.len() < self.image_layers {
             return Err(io::Error::other("the layers are not those of the container's image"));
         }
         // Count from the bottom, because the Engine puts a layer of its own on top of the image's.

@@ -31,8 +31,7 @@ pub enum LayerFormat {
 
 #[derive(Serialize, Deserialize)]
 enum Call {
-    FindPlaceholder(Exchange),
-    Swap(Exchange, PathBuf),
+    Swap(Exchange),
     Survey(PathBuf),
     Sockets(PathBuf),
     Sync(PathBuf),
@@ -57,15 +56,10 @@ impl LayerStore {
         Ok(Self(Connection(BufReader::new(near))))
     }
 
-    /// Finds the directory of an exchange's placeholder layer.
-    pub fn find_placeholder(self, exchange: Exchange) -> io::Result<PathBuf> {
-        self.call(&Call::FindPlaceholder(exchange))
-    }
-
     /// Swaps the container's upper directory with that of the placeholder. If the viewer dies during this call, the
     /// swap may have happened in spite of the error.
-    pub fn swap(self, exchange: Exchange, placeholder: PathBuf) -> io::Result<()> {
-        self.call(&Call::Swap(exchange, placeholder))
+    pub fn swap(self, exchange: Exchange) -> io::Result<()> {
+        self.call(&Call::Swap(exchange))
     }
 
     /// Runs [`Survey::of`].
@@ -134,8 +128,7 @@ impl LayerStore {
 pub(super) fn serve(mut worker: Connection) -> io::Result<()> {
     let worker = &mut worker;
     match worker.receive()? {
-        Call::FindPlaceholder(exchange) => reply(worker, exchange.find_placeholder()),
-        Call::Swap(exchange, placeholder) => reply(worker, exchange.swap(&placeholder)),
+        Call::Swap(exchange) => reply(worker, exchange.swap()),
         Call::Survey(layer) => reply(worker, Survey::of(&layer)),
         Call::Sockets(layer) => reply(worker, sockets(&layer)),
         Call::Sync(directory) => reply(worker, sync(&directory)),

@@ -25,10 +25,8 @@ const NETWORKS: [(&str, &str); 2] = [("none", "none"), ("bridge", "default")];
 pub(super) const WITHOUT_NETWORK: &str = "`DOCKER_BUILDKIT=1 docker build --no-cache --network none`";
 const WITH_NETWORK: &str = "`DOCKER_BUILDKIT=1 docker build --no-cache`, with its default network";
 
-const TEN_COMMITS: &str = "The chain needs ten commits in sequence, because a step's files must be committed before \
-    the next step changes them. Each commit takes 50 to 90 ms on the reference machine \
-    (docs/internals/decisions/engine.md), and the Docker Engine accounts for most of that time. A commit copies the \
-    changed files, whereas BuildKit keeps a layer without copying it";
+const TEN_CONTAINERS: &str = "A snapshot ends its container. So for each step, the Docker Engine starts and ends a \
+    container, and loads a placeholder layer. Longshore also flushes each snapshot to disk";
 
 /// The chain benchmark. `K` selects whether the steps have cache keys.
 pub(crate) struct Chain<K> {
@@ -72,19 +70,19 @@ impl Keys for Plain {
     const KEYED: bool = false;
 }
 
-/// With a new key on each step: ten commits and no hit. `BuildKit` keeps ten layers too.
+/// With a new key on each step: ten snapshots and no hit. `BuildKit` keeps ten layers too.
 pub(crate) enum Keyed {}
 
 impl Keys for Keyed {
     const FIGURES: &'static [Figure] = &[
         Figure {
             name: "chain10-keys",
-            title: "chain of 10 steps, each with a new cache key (ten commits, no cache hit), no network on either \
+            title: "chain of 10 steps, each with a new cache key (ten snapshots, no cache hit), no network on either \
                 side",
             unit: "s",
             baseline: WITHOUT_NETWORK,
             goal: Goal::RatioAtMost(0.35),
-            limit: Some(TEN_COMMITS),
+            limit: Some(TEN_CONTAINERS),
         },
         Figure {
             name: "chain10-keys-bridge",
@@ -92,7 +90,7 @@ impl Keys for Keyed {
             unit: "s",
             baseline: WITH_NETWORK,
             goal: Goal::RatioAtMost(0.35),
-            limit: Some(TEN_COMMITS),
+            limit: Some(TEN_CONTAINERS),
         },
     ];
     const KEYED: bool = true;

@@ -23,9 +23,8 @@ const LARGE: Figure = Figure {
     baseline: "`docker push`, followed by `docker pull` and `docker run`",
     goal: Goal::RatioAtMost(0.35),
     limit: Some(
-        "Longshore computes two SHA-256 hashes: one of the layer, and one of the packed blob that is transferred. The \
-         Docker Engine hashes the layer again when loading it. On a CPU without SHA instructions, Longshore's hashing \
-         alone takes 7.7 s of CPU time",
+        "The receiver starts only when the sender has finished, and both the coordinator and the receiver flush the \
+         layer to disk. On the containerd store, the baseline has compressed its layer before the timing starts",
     ),
 };
 
@@ -37,14 +36,7 @@ const SMALL: Figure = Figure {
     ..LARGE
 };
 
-const PACKAGES: Figure = Figure {
-    goal: Goal::RatioAtMost(0.2),
-    limit: Some(
-        "Longshore hashes the layer twice with SHA-256, and `docker load` copies and hashes it again. On the \
-         containerd store, the whole image is saved and loaded",
-    ),
-    ..LARGE
-};
+const PACKAGES: Figure = Figure { goal: Goal::RatioAtMost(0.2), ..LARGE };
 
 /// The layer that is moved.
 pub(crate) trait Layer {

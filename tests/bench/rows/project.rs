@@ -10,7 +10,6 @@ use serde_json::json;
 use tokio::process::Command;
 use uuid::Uuid;
 
-use super::snapshot::COMMIT_COPIES;
 use crate::failure::{Failure, Result};
 use crate::figure::{Figure, Goal, on_store};
 use crate::measure::Row;
@@ -28,17 +27,13 @@ const COLD: Figure = Figure {
     unit: "s",
     baseline: "`DOCKER_BUILDKIT=1 docker build --network none`",
     goal: Goal::RatioAtMost(0.9),
-    limit: Some(COMMIT_COPIES),
+    limit: Some("Most of the time goes to the steps' own commands, which BuildKit runs too"),
 };
 
-const EDITED: Figure = Figure {
-    goal: Goal::RatioAtMost(0.5),
-    limit: Some("The four checks wait for a commit of the compiled files, and for their own new containers"),
-    ..COLD
-};
+const EDITED: Figure = Figure { goal: Goal::RatioAtMost(0.5), ..COLD };
 
 const FIRST_EDIT: Figure = Figure {
-    limit: Some("After the first edit, Longshore commits the whole source tree, so that later runs can start from it"),
+    limit: Some("After the first edit, Longshore unpacks the whole source tree again, so that later runs can reuse it"),
     ..EDITED
 };
 

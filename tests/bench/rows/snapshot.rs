@@ -14,16 +14,13 @@ use crate::packages::{self, UNPACK};
 use crate::profile::step_times;
 use crate::testbed::{self, Testbed, WORKLOAD};
 
-pub(super) const COMMIT_COPIES: &str = "A step's children wait for `docker commit`, which copies and hashes every \
-    file that the step wrote. On the containerd store, it also compares the container with its whole image";
-
 const ONE_FILE: Figure = Figure {
     name: "",
     title: "",
     unit: "ms",
     baseline: "`docker commit`, followed by `docker run`",
     goal: Goal::Shown,
-    limit: Some(COMMIT_COPIES),
+    limit: Some("The worker counts the parent's files, and waits until those of its last second are on the disk"),
 };
 const PACKAGES: Figure = Figure { goal: Goal::RatioAtMost(0.15), ..ONE_FILE };
 const MANY_FILES: Figure = Figure { goal: Goal::RatioAtMost(0.05), ..ONE_FILE };

@@ -18,7 +18,11 @@ use super::supervised::volumes_of;
 use super::{containers, direct, recovery};
 
 pub(super) async fn create(parts: &Parts, spec: &ContainerSpec) -> Result<Created, EngineError> {
-    create_from_current_image(parts, spec).await.map_err(|error| {
+    let created = create_from_current_image(parts, spec).await;
+    if created.is_err() {
+        parts.snapshots.drop_placeholder(spec.name.as_str()).await;
+    }
+    created.map_err(|error| {
         if lacks_layer(&error) {
             EngineError::NoImage { reference: spec.image.clone(), reason: format!("a layer is missing: {error}") }
         } else {

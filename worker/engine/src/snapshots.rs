@@ -24,13 +24,13 @@ pub trait Snapshots {
     ) -> impl Future<Output = Result<Committed, EngineError>> + Send;
 
     /// Announces that a container will probably be [sealed](Self::seal), so that the Engine can prepare while the
-    /// command runs.
+    /// command runs. If the container does not exist yet, the caller must create it next.
     fn expect_snapshot(&self, container: &ContainerName);
 
     /// Like [`commit`](Self::commit), but cleans the container first, and may take its files instead of copying them.
     /// Afterwards the container can only be destroyed, or sealed again under the same name, also after a
-    /// restart of the worker. After an error, [`clean`](crate::Reuse::clean) shows whether it is still usable. `scratch` is
-    /// a directory for temporary files.
+    /// restart of the worker. After an error, [`clean`](crate::Reuse::clean) shows whether it is still usable.
+    /// `scratch` is a directory for temporary files.
     fn seal(
         &self,
         container: &ContainerName,

@@ -58,7 +58,8 @@ async fn commit_files<E: Engine>(context: &Context<E>, task: &mut Task, end: End
             End { snapshot: Some(id), snapshot_bytes: committed.bytes, ..end }
         }
         // Do not fail the step. The commit was only a checkpoint, which the job did not ask for, and the container
-        // still has the files. If an exchange has stopped it, cleaning it fails, and its eviction finishes the snapshot.
+        // still has the files. If an exchange has stopped it, cleaning it fails, and its eviction finishes the
+        // snapshot.
         Err(error @ (EngineError::DiskFull { .. } | EngineError::ReservedNames { .. }))
             if cause == Cause::Checkpoint =>
         {

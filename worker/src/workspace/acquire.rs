@@ -15,7 +15,7 @@ use super::{Workspace, container};
 use crate::disk::records::{AttemptKey, ParkedContainer};
 use crate::metrics::{COMMITS_AVOIDED, PARENTS};
 use crate::output::writer::SpoolWriter;
-use crate::policy::Cause;
+use crate::policy::{self, Cause};
 use crate::state::context::Context;
 use crate::state::fork::Fork;
 use crate::state::handle::AttemptHandle;
@@ -98,6 +98,9 @@ impl Workspace {
         let MadeWith { tenant, network, shape } = self.made_with.clone();
         let hosts = job.spec.features.services.iter().map(|service| service.name.clone()).collect();
         let spec = ContainerSpec { name, image, command, resources: job.spec.resources, network, tenant, shape, hosts };
+        if policy::expects_exchange(job) {
+            context.engine.expect_snapshot(&spec.name);
+        }
         let created = container::create(context, &spec).await?;
         // Fail if the command was built for a supervisor, but supervisors turn out not to work. This happens when the
         // test results that an earlier worker saved for this Engine are outdated. A retry will use the correct mode.

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use longshore_engine::{ContainerName, ContainerSpec, Created, Engine, EngineError};
+use tokio::time::Instant;
 
 use crate::metrics::PHASE_SECONDS;
 use crate::state::context::Context;

@@ -88,8 +88,8 @@ impl Core {
         out.effects.push(Effect::Dispatch { queue, job });
     }
 
-    /// Whether a step's snapshot may have exchanged layers. People and rows need an ordinary image, and so does a worker
-    /// of an earlier release that shares its Engine with another worker.
+    /// Whether a step's snapshot may have exchanged layers. People and rows need an ordinary image, and so does a
+    /// worker of an earlier release that shares its Engine with another worker.
     fn may_exchange(&self, run: &Run, index: usize) -> bool {
         if is_of_row(index) || run.planned(index).snapshot == SnapshotRule::Always || !run.caches_files(index) {
             return false;

@@ -17,7 +17,6 @@ use crate::api::{Api, REMOVE_FILES, errors};
 use crate::images::{exchanged, layered, with_unstarted};
 use crate::layers::load_on_present;
 use crate::parts::Parts;
-use crate::snapshots::Placeholder;
 
 /// The pause between two syncs while a layer is written. A child step then waits only for what was written last.
 const SYNC_EVERY: Duration = Duration::from_secs(1);
@@ -37,12 +36,17 @@ impl<'a> Subject<'a> {
         let draft = parts.snapshots.draft_of_container(inspected.id.as_deref().unwrap_or_default());
         Ok(Box::new(Self { container, inspected, parent, draft }))
     }
+
+    /// Describes the exchange of the running container's files for `layer`.
+    pub(super) async fn exchange(&self, parts: &Parts, layer: PlaceholderLayer) -> Result<Exchange, EngineError> {
+        let overlay = parts.supervisors.plain_overlay(self.container, &self.inspected).await?;
+        let image_layers = layered::diff_ids(&self.parent).unwrap_or_default().len();
+        Ok(Exchange { overlay, image_layers, layer })
+    }
 }
 
-/// Loads the placeholder image for a running container, and finds the directory of its layer.
-pub(super) async fn create(parts: &Parts, subject: &Subject<'_>) -> Result<Placeholder, EngineError> {
-    let Subject { container, inspected, parent, draft } = subject;
-    let overlay = parts.supervisors.plain_overlay(container, inspected).await?;
+/// Loads a placeholder image on top of `parent`, under the name `draft`.
+pub(super) async fn create(parts: &Parts, parent: &ImageInspect, draft: &str) -> Result<PlaceholderLayer, EngineError> {
     let unknown = || errors::refused("layers", 400, "the Engine does not list the image's layers".to_owned());
     let mut layers = layered::diff_ids(parent).filter(|layers| !layers.is_empty()).ok_or_else(unknown)?;
     let image_layers = layers.len();
@@ -56,12 +60,7 @@ pub(super) async fn create(parts: &Parts, subject: &Subject<'_>) -> Result<Place
     }
     let config = layered::config(parent, &settings, &layers, &jiff::Timestamp::now().to_string());
     load_on_present(&parts.api, draft, config, image_layers, vec![tar]).await?;
-
-    let exchange = Exchange { overlay, image_layers, layer };
-    let sought = exchange.clone();
-    let directory =
-        parts.supervisors.in_layers(exchange.overlay.home(), |store| store.find_placeholder(sought)).await?;
-    Ok(Placeholder { exchange, directory })
+    Ok(layer)
 }
 
 /// Puts a new placeholder on top of `layers`, and returns it with its tar. A copy of a layer has an `origin`.
@@ -80,9 +79,9 @@ pub(super) fn add_layer(layers: &mut Vec<Digest>, origin: Option<&Digest>) -> (P
 
 /// Swaps the placeholder's directory with the container's. The container must be idle, and must end before anything
 /// uses the image, because its root is still mounted on the same files.
-pub(super) async fn fill(parts: &Parts, Placeholder { exchange, directory }: Placeholder) -> Result<(), EngineError> {
+pub(super) async fn fill(parts: &Parts, exchange: Exchange) -> Result<(), EngineError> {
     let home = exchange.overlay.home().to_owned();
-    parts.supervisors.in_layers(&home, |store| store.swap(exchange, directory)).await
+    parts.supervisors.in_layers(&home, |store| store.swap(exchange)).await
 }
 
 pub(super) async fn sync(parts: &Parts, home: &Path) -> Result<(), EngineError> {

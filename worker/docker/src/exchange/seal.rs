@@ -1,7 +1,7 @@
 //! Makes the snapshot that ends a container.
 //!
 //! ```text
-//! while the step runs    load the placeholder, sync now and then
+//! from the step's start  load the placeholder, sync now and then
 //! when it has ended      clean ─▶ swap ─▶ end the container ─▶ sync ─▶ name
 //! ```
 //!
@@ -12,34 +12,54 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bollard::models::ContainerStateStatusEnum::{DEAD, REMOVING};
+use bollard::models::{ContainerSummary, ImageInspect};
 use longshore_engine::{Committed, ContainerName, EngineError, SnapshotForm, SnapshotWay};
 use longshore_protocol::SnapshotId;
+use longshore_supervisor::overlay::PlaceholderLayer;
 use longshore_supervisor::wire::MARKER;
 
 use super::placeholder::{self, Subject};
 use super::{directories, ordinary, trial};
+use crate::containers::names_of;
 use crate::images::{exchanged, sync_by_engine};
 use crate::lifecycle;
 use crate::parts::Parts;
-use crate::snapshots::{self, Placeholder, Prepared, Reach};
+use crate::snapshots::{self, Prepared, Reach};
 
 /// Prepares an exchange in the background. If that fails, [`seal`] tries again and reports why.
 pub(crate) fn expect(parts: &Arc<Parts>, container: &ContainerName) {
     let preparation = parts.snapshots.preparation(container.as_str());
     let Ok(mut prepared) = preparation.prepared.try_lock_owned() else { return };
+    if prepared.placeholder.is_some() {
+        return;
+    }
     let life = parts.api.life().clone();
     let parts = Arc::clone(parts);
     let container = container.clone();
     tokio::spawn(life.run_until_cancelled_owned(Box::pin(async move {
         let home = trial::verdict(&parts).await.ok()?.ok()?;
-        let subject = Subject::inspect(&parts, container.as_str()).await.ok()?;
-        if snapshots::needs_flattening(&subject.parent) || preparation.has_ended.is_cancelled() {
+        let created = preparation.has_ended.run_until_cancelled(once_created(&parts, container.as_str())).await??;
+        let parent = parts.api.inspect_image(&created.image_id?).await.ok()??;
+        if snapshots::needs_flattening(&parent) {
             return None;
         }
-        prepared.placeholder = Some(prepare(&parts, &subject, &mut prepared).await.ok()?);
+        let draft = parts.snapshots.draft_of_container(&created.id?);
+        prepared.placeholder = Some(prepare(&parts, &parent, &draft, &mut prepared).await.ok()?);
         drop(prepared);
         preparation.has_ended.run_until_cancelled(placeholder::keep_syncing(&parts, &home)).await
     })));
+}
+
+/// Waits until a container exists. This lists it, because the Engine answers no inspection while a container starts.
+async fn once_created(parts: &Parts, container: &str) -> Option<ContainerSummary> {
+    loop {
+        let next = parts.supervisors.created.notified();
+        let mut listed = parts.api.list_containers(Some(("name", container))).await.ok()?.into_iter();
+        match listed.find(|found| names_of(found).any(|name| name == container)) {
+            None => next.await,
+            found => return found,
+        }
+    }
 }
 
 /// Syncs the Engine's disk, even if the viewer has failed.
@@ -55,16 +75,21 @@ async fn sync(parts: &Parts) -> Result<(), EngineError> {
 }
 
 /// Takes the container's placeholder, or creates one. The container's files must not have been swapped.
-async fn prepare(parts: &Parts, subject: &Subject<'_>, prepared: &mut Prepared) -> Result<Placeholder, EngineError> {
+async fn prepare(
+    parts: &Parts,
+    parent: &ImageInspect,
+    draft: &str,
+    prepared: &mut Prepared,
+) -> Result<PlaceholderLayer, EngineError> {
     if let Some(placeholder) = prepared.placeholder.take() {
         return Ok(placeholder);
     }
-    prepared.image = Some(subject.draft.clone());
-    parts.snapshots.remove_image(&subject.draft).await?;
-    let created = Box::pin(placeholder::create(parts, subject)).await;
+    prepared.image = Some(draft.to_owned());
+    parts.snapshots.remove_image(draft).await?;
+    let created = Box::pin(placeholder::create(parts, parent, draft)).await;
     if created.is_err() {
         // The containerd store keeps an image that it could not unpack.
-        parts.snapshots.remove_image(&subject.draft).await?;
+        parts.snapshots.remove_image(draft).await?;
     }
     created
 }
@@ -78,8 +103,13 @@ pub(crate) async fn seal(
 ) -> Result<Committed, EngineError> {
     let subject = Box::pin(Subject::inspect(parts, container.as_str())).await?;
     let preparation = parts.snapshots.preparation(container.as_str());
-    let mut prepared = preparation.prepared.lock().await;
     preparation.has_ended.cancel();
+    let mut prepared = preparation.prepared.lock().await;
+    // A container whose first start failed was created again, with another id.
+    if let Some(outdated) = prepared.image.take_if(|image| *image != subject.draft) {
+        prepared.placeholder = None;
+        parts.snapshots.remove_image(&outdated).await?;
+    }
     // A name that has had an ordinary image keeps one, because a person or a released worker may rely on it.
     let is_replacing = snapshot.is_cached() && parts.snapshots.image_id(snapshot.as_str()).await?.is_some();
     let form = if is_replacing { SnapshotForm::Ordinary } else { form };
@@ -165,8 +195,9 @@ impl Seal<'_> {
     /// Moves the container's files into its placeholder, and returns their size.
     async fn swap(&mut self) -> Result<u64, EngineError> {
         let Self { parts, container, .. } = *self;
-        let placeholder = prepare(parts, self.subject, self.prepared).await?;
-        let overlay = &placeholder.exchange.overlay;
+        let layer = prepare(parts, &self.subject.parent, &self.subject.draft, self.prepared).await?;
+        let exchange = self.subject.exchange(parts, layer).await?;
+        let overlay = &exchange.overlay;
         let [surveyed, searched] = [overlay.upper(); 2].map(Path::to_owned);
         let clean = async {
             let sockets = parts.supervisors.in_layers(overlay.home(), |store| store.sockets(searched)).await;
@@ -177,7 +208,7 @@ impl Seal<'_> {
         let survey = cleaned.and(synced).and(survey)?;
         // The verdict of a step must not depend on whether its files ever leave this host.
         snapshots::check_names(&survey.contents, container)?;
-        placeholder::fill(parts, placeholder).await?;
+        placeholder::fill(parts, exchange).await?;
         Ok(survey.stored_bytes)
     }
 

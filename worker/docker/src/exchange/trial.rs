@@ -97,9 +97,10 @@ async fn exchange_files_of(parts: &Parts, container: &str) -> Result<PathBuf, En
     let subject = Subject::inspect(parts, container).await?;
     parts.snapshots.preparation(container).prepared.lock().await.image = Some(subject.draft.clone());
     parts.supervisors.inject_at_root(container, Cursor::new(placeholder::tar_of(WITNESS, ""))).await?;
-    let placeholder = placeholder::create(parts, &subject).await?;
-    let home = placeholder.exchange.overlay.home().to_owned();
-    placeholder::fill(parts, placeholder).await?;
+    let layer = placeholder::create(parts, &subject.parent, &subject.draft).await?;
+    let exchange = subject.exchange(parts, layer).await?;
+    let home = exchange.overlay.home().to_owned();
+    placeholder::fill(parts, exchange).await?;
     parts.supervisors.end(container).await;
     containers::await_end(&parts.api, container).await?;
     // The files must outlive their container.

@@ -24,5 +24,5 @@ pub(crate) use self::commit::check_idle;
 pub(crate) use self::draft::Reach;
 pub(crate) use self::flatten::is_needed as needs_flattening;
 pub(crate) use self::listing::{images, list, watch};
-pub(crate) use self::placeholders::{Placeholder, Prepared};
+pub(crate) use self::placeholders::Prepared;
 pub(crate) use self::remove::Snapshots;

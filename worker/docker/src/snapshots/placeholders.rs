@@ -1,25 +1,19 @@
 //! Keeps track of the placeholder images that wait for the files of containers.
 
 use std::collections::HashMap;
-use std::path::PathBuf;
 use std::sync::Arc;
 
-use longshore_supervisor::overlay::Exchange;
+use longshore_supervisor::overlay::PlaceholderLayer;
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
-
-/// A placeholder image whose layer still has its marker.
-pub(crate) struct Placeholder {
-    pub(crate) exchange: Exchange,
-    pub(crate) directory: PathBuf,
-}
 
 /// What has been prepared for one container's snapshot.
 #[derive(Default)]
 pub(crate) struct Prepared {
     /// The name of the placeholder image, while the Engine might have it.
     pub(crate) image: Option<String>,
-    pub(crate) placeholder: Option<Placeholder>,
+    /// That image's top layer, while it is certain to have its marker.
+    pub(crate) placeholder: Option<PlaceholderLayer>,
 }
 
 #[derive(Clone, Default)]

@@ -74,6 +74,7 @@ impl Supervisors {
             host.pids_limit = runtime::outer(resources).pids.map(i64::from).or(host.pids_limit);
         }
         containers::create(&self.api, name, body).await?;
+        self.created.notify_waiters();
 
         match self.start_supervisor(begun, name, probes).await {
             Ok(connected) => {

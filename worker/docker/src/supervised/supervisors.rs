@@ -14,6 +14,7 @@ use longshore_supervisor::overlay::viewer::Viewed;
 use longshore_supervisor::overlay::{Baseline, Overlay};
 use longshore_supervisor::wire::Contents;
 use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
 
 use super::errors::broken;
 use super::files::Files;
@@ -32,6 +33,8 @@ pub(crate) struct Supervisors {
     pub(super) proxies: Arc<ProxyEnvironment>,
     pub(super) ipv6: Arc<Ipv6>,
     pub(super) viewer: Viewer,
+    /// Wakes all waiters whenever the Engine has created a container, before that starts.
+    pub(crate) created: Notify,
     begun: OnceLock<Begun>,
     /// Whether commands run with or without a supervisor. `None` until it is known whether supervisors work here.
     way: watch::Sender<Option<ExecMode>>,
@@ -122,6 +125,7 @@ impl Supervisors {
             proxies,
             ipv6,
             viewer: Viewer::default(),
+            created: Notify::new(),
             begun: OnceLock::new(),
             way,
             is_assumed: AtomicBool::new(false),

@@ -169,11 +169,11 @@ async fn make<E: Engine>(
     id: &SnapshotId,
 ) -> Result<(), End> {
     let spec = &task.job.spec;
-    let volumes = container::create(context, scratch).await.map_err(End::unprepared)?.volumes;
     let form = policy::staged_form(&task.job);
     if form == SnapshotForm::Fastest {
         context.engine.expect_snapshot(&scratch.name);
     }
+    let volumes = container::create(context, scratch).await.map_err(End::unprepared)?.volumes;
     let to = Destination { container: &scratch.name, user: spec.user.as_deref(), caches: &[] };
     let write = async {
         let Content::Base { source, deleted, .. } = content else {
