@@ -3,6 +3,7 @@
 import os
 import shlex
 import shutil
+import socket
 import subprocess
 import tempfile
 import uuid
@@ -126,6 +127,8 @@ class Host:
         boot_id = self.disk.folder / "remote_boot_id"
         boot_id.write_text(f"{uuid.UUID(int=1)}\n")
         script = f"hostname {name} && mount -t tmpfs none {self.disk.path}/data"
+        if name != socket.gethostname():
+            script += f" && mkdir {self.disk.path}/data/docker-3"  # as if that machine had an Engine of its own
         script += f' && mount --bind {boot_id} /proc/sys/kernel/random/boot_id && exec "$@" --direct'
         return ["unshare", "--mount", "--uts", "sh", "-c", script, "sh"]
 

@@ -4,10 +4,12 @@
 //! it starts, so a worker on another machine uses that network's id instead.
 
 use std::collections::HashMap;
+use std::path::PathBuf;
 use std::sync::LazyLock;
 
 use bollard::query_parameters::ListNetworksOptionsBuilder;
 use longshore_engine::EngineError;
+use longshore_protocol::process::blocking;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -41,9 +43,8 @@ impl Boot {
 /// What a connection remembers about the boots of a remote Engine.
 #[derive(Default)]
 pub(super) struct BootHistory {
-    /// Whether the Engine has a local address, and its data directory exists here. This is also true for a worker in a
-    /// container on the Engine's host, which has its own host name but shares the kernel.
-    pub(super) sees_data_root: bool,
+    /// The Engine's data directory, if the Engine has a local address and that path exists here.
+    pub(super) data_path: Option<PathBuf>,
     /// A random id for the time since the Engine was last unreachable.
     contact: Option<Uuid>,
     recovered: Option<Boot>,
@@ -53,9 +54,9 @@ impl Api {
     /// Asks the Engine which boot its host is in.
     pub(crate) async fn boot(&self) -> Result<Boot, EngineError> {
         let kernel = self.data_root().await?.map(|_| BOOT_ID.clone());
-        let engine_start = match self.bridge_id().await? {
+        let engine_start = match self.network_id("bridge").await? {
             Some(id) => id,
-            None if self.boots.lock().sees_data_root => BOOT_ID.clone(),
+            None if kernel.is_some() || self.sees_data_root().await? => BOOT_ID.clone(),
             None => self.boots.lock().contact.get_or_insert_with(Uuid::new_v4).to_string(),
         };
         Ok(Boot { kernel, engine_start })
@@ -75,14 +76,23 @@ impl Api {
         self.boots.lock().recovered = Some(boot);
     }
 
-    /// The id of the default bridge network. `None` if the Engine has none, or a socket proxy forbids the request.
-    async fn bridge_id(&self) -> Result<Option<String>, EngineError> {
-        let options = ListNetworksOptionsBuilder::new().filters(&HashMap::from([("name", vec!["bridge"])])).build();
+    /// Whether this worker sees the Engine's own data directory, as in a container on the Engine's host. Behind
+    /// a forwarded socket the same path may belong to another Engine, which lacks the random id of this one's network.
+    async fn sees_data_root(&self) -> Result<bool, EngineError> {
+        let Some(path) = self.boots.lock().data_path.clone() else { return Ok(false) };
+        let Some(id) = self.network_id("none").await? else { return Ok(false) };
+        let has_id = move |networks: Vec<u8>| String::from_utf8_lossy(&networks).contains(&id);
+        Ok(blocking(move || std::fs::read(path.join("network/files/local-kv.db")).is_ok_and(has_id)).await)
+    }
+
+    /// The id of a network. `None` if the Engine does not have it, or a socket proxy forbids the request.
+    async fn network_id(&self, name: &str) -> Result<Option<String>, EngineError> {
+        let options = ListNetworksOptionsBuilder::new().filters(&HashMap::from([("name", vec![name])])).build();
         let networks =
             match self.limited("list networks", QUESTION, Box::pin(self.client.list_networks(Some(options)))).await {
                 Err(EngineError::Refused { status: 403 | 404, .. }) => Vec::new(),
                 networks => networks?,
             };
-        Ok(networks.into_iter().find(|network| network.name.as_deref() == Some("bridge")).and_then(|bridge| bridge.id))
+        Ok(networks.into_iter().find(|network| network.name.as_deref() == Some(name)).and_then(|found| found.id))
     }
 }

@@ -116,7 +116,7 @@ impl Api {
             if !std::fs::exists(path).unwrap_or(true) {
                 return None;
             }
-            self.boots.lock().sees_data_root = true;
+            self.boots.lock().data_path = Some(path.into());
             let is_here = info.name.as_deref() == rustix::system::uname().nodename().to_str().ok();
             is_here.then(|| DataRoot { path: path.into(), has_layers: !uses_containerd_store(info) })
         };
