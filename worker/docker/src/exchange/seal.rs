@@ -46,6 +46,8 @@ pub(crate) fn expect(parts: &Arc<Parts>, container: &ContainerName) {
         let draft = parts.snapshots.draft_of_container(&created.id?);
         prepared.placeholder = Some(prepare(&parts, &parent, &draft, &mut prepared).await.ok()?);
         drop(prepared);
+        // Start the viewer now, where the step's end cannot interrupt that.
+        parts.supervisors.in_layers(&home, |_| Ok(())).await.ok()?;
         preparation.has_ended.run_until_cancelled(placeholder::keep_syncing(&parts, &home)).await
     })));
 }

@@ -60,7 +60,9 @@ enum ViewerState {
     #[default]
     Unstarted,
     Running(Running),
-    /// The viewer's last start failed or was cancelled at this time.
+    /// The viewer's last start was cancelled, and may have left its container.
+    Interrupted,
+    /// The viewer's last start failed at this time.
     Failed(Instant),
     /// The worker has stopped.
     Ended,
@@ -96,20 +98,22 @@ impl Viewer {
                 // The viewer has ended, for example because the Engine restarted, so start a new one below.
                 Err(error) => tracing::debug!(%error, "the viewer of the layers has ended"),
             },
-            ViewerState::Unstarted => {}
+            ViewerState::Unstarted | ViewerState::Interrupted => {}
             ViewerState::Failed(at) if at.elapsed() > RETRY => {}
             ViewerState::Failed(_) | ViewerState::Ended => {
                 return Err(io::Error::other("there is no viewer of the layers"));
             }
         }
-        *state = ViewerState::Failed(Instant::now());
+        *state = ViewerState::Interrupted;
         let started = async {
             let running = start(api, begun, layers).await.map_err(io::Error::other)?;
             let viewed = running.accept().await.and_then(open)?;
             *state = ViewerState::Running(running);
             Ok(viewed)
         };
-        started.await.inspect_err(|error: &io::Error| {
+        let started = started.await;
+        started.inspect_err(|error: &io::Error| {
+            *state = ViewerState::Failed(Instant::now());
             tracing::info!(%error, "no container can read the Engine's layers for this user: each step gets a new one");
         })
     }
