@@ -29,6 +29,8 @@ x-worker: &worker
     LONGSHORE_REGISTRY: http://registry:5000/longshore/snapshots
     LONGSHORE_SLOTS: ${LONGSHORE_SLOTS:-2}
     LONGSHORE_DRAIN: 60
+    # The Engine's directories are mounted read-only.
+    LONGSHORE_SNAPSHOTS: commit
     # Without a value: only if .env has them.
     LONGSHORE_DEFAULT_LIMITS:
     LONGSHORE_MAX_LIMITS:

@@ -56,7 +56,8 @@ fan_out_ran_supervised() {
     [ "$(longshore --output json workers | wc -l)" = 2 ]
     # A worker that lacks a mount or a capability still runs steps, only more slowly. So check that containers are
     # reused.
-    grep '"parked":true' "$dir/run.json"
+    longshore submit examples/hello.yaml --watch
+    prints '"parked":true' longshore --output json show last
     docker compose logs worker-1 worker-2 >"$dir/workers.log"
     fails grep -E ' (WARN|ERROR) ' "$dir/workers.log"
 }

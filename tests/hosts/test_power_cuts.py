@@ -35,9 +35,6 @@ def prefix_of(worker, host):
 def test_a_reported_snapshot_survives(user, store, worker):
     with own_host(user, store) as host:
         host.start_worker(prefix=prefix_of(worker, host))
-        # The Engine syncs its disk by accident whenever a container comes or goes. So the worker gets time to start its
-        # own containers.
-        user.run({"run": "true"})
         wait = "if [ $LONGSHORE_ATTEMPT = 1 ]; then echo waiting; mkfifo /never; cat /never; fi; "
         user.ok("submit", user.file(PARENT, CHILD | {"run": wait + CHILD["run"]}))
         until("the child runs", lambda: user.call("why", "last", "s")[1].startswith("s  running"))
@@ -63,10 +60,11 @@ def test_the_step_of_a_parked_container_runs_again(user):
 
 
 @pytest.mark.parametrize("store", STORES)
-@pytest.mark.parametrize("moment", ["committed", "loaded", "loaded-and-named"])
+@pytest.mark.parametrize("moment", ["committed", "committed-and-named", "loaded", "loaded-and-named"])
 def test_a_snapshot_that_the_engine_has_just_made_is_whole_or_unused(user, store, moment):
     call = {
         "committed": rb"POST \S*/commit",
+        "committed-and-named": rb"DELETE \S*/images/longshore-draft",
         "loaded": rb"POST \S*/images/load",
         "loaded-and-named": rb"DELETE \S*/images/longshore-draft",
     }[moment]
@@ -74,7 +72,7 @@ def test_a_snapshot_that_the_engine_has_just_made_is_whole_or_unused(user, store
         host.start_worker("--snapshots", "commit", engine=f"unix://{proxy.server_address}")
         user.run({"run": "true"})
         parent = PARENT
-        if moment != "committed":
+        if moment.startswith("loaded"):
             user.worker(ADMIN, "--pool", "far", "--slots", "1")
             parent = PARENT | {"pool": "far"}
         user.ok("submit", user.file(parent, CHILD | {"pool": "default"}))

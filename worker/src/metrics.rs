@@ -104,13 +104,13 @@ pub const METRICS: &[MetricDoc] = &[
     MetricDoc {
         name: COMMIT_SECONDS,
         kind: MetricKind::Histogram,
-        help: "Duration of a successful `docker commit`, not counting earlier tries that failed.",
+        help: "Duration of a successful snapshot, not counting earlier tries that failed.",
         labels: &[],
     },
     MetricDoc {
         name: COMMIT_BY_SIZE_SECONDS,
         kind: MetricKind::Histogram,
-        help: "Duration of each successful `docker commit` of known size. `size` is an upper bound on bytes written.",
+        help: "Duration of each successful snapshot of known size. `size` is an upper bound on bytes written.",
         labels: &[("size", &COMMIT_SIZES)],
     },
     MetricDoc {
@@ -214,7 +214,7 @@ pub const METRICS: &[MetricDoc] = &[
     MetricDoc {
         name: COMMITS_AVOIDED,
         kind: MetricKind::Counter,
-        help: "How often a child step continued in its parent's container without a `docker commit` in between.",
+        help: "How often a child step continued in its parent's container without a snapshot in between.",
         labels: &[],
     },
     MetricDoc {

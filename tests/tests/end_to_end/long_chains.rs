@@ -77,6 +77,17 @@ async fn a_chain_that_is_committed_at_every_step_has_at_most_a_hundred_layers() 
     fleet.check_and_stop().await;
 }
 
+#[tokio::test]
+async fn a_chain_of_exchanges_continues_beyond_the_layers_that_the_engine_can_mount() {
+    const STEPS: usize = 130;
+    let fleet = Fleet::new().worker("one", 2).start().await;
+    let run = fleet.submit(&chain(STEPS, "auto, fresh: true")).await;
+    let view = run.settles_within(Duration::from_mins(15), RunOutcome::Passed).await;
+    assert_eq!(attempts(&view).count(), STEPS);
+    assert_eq!(run.log(&format!("s{}", STEPS - 1)).await, expected(STEPS));
+    fleet.check_and_stop().await;
+}
+
 /// The template for an image's configuration.
 const CONFIG: &str = "{{json .Config.Entrypoint}} {{json .Config.Cmd}} {{.Config.User}} {{.Config.WorkingDir}} \
                       {{json .Config.Env}} {{len .Config.Volumes}} {{len .Config.Labels}}";

@@ -91,7 +91,8 @@ steps:
 fn chain_of_numbers(steps: usize, rng: &mut Rng) -> String {
     let mut pipeline = "name: trail\ndefaults: {image: 'longshore-test/busybox:latest'}\nsteps:\n".to_owned();
     for n in 0..steps {
-        let from = if n == 0 { String::new() } else { format!("from: s{}, ", n - 1) };
+        // `fresh` needs a snapshot of the parent, so that kills hit snapshots too.
+        let from = if n == 0 { String::new() } else { format!("from: s{}, fresh: {}, ", n - 1, n % 5 == 0) };
         let before = if n == 0 { String::new() } else { (n - 1).to_string() };
         writeln!(
             pipeline,

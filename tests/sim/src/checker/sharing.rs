@@ -99,10 +99,11 @@ impl Checker<'_> {
         let (run, step) = self.steps[&execution];
         let equal = || self.sharing.leaders.iter().filter(|(_, other)| other == identity).map(|(key, _)| *key);
         let Some(newest) = equal().next_back() else { return };
+        let needs_ordinary_image = step.always;
         let is_useless = |key: Key| {
             let (run, step) = self.steps[&key.0];
             let keeps_files = step.always || step.cache == Some(Cache::Key) || run.children(step).next().is_some();
-            self.needs_files(execution) && !keeps_files
+            self.needs_files(execution) && !keeps_files || needs_ordinary_image && !step.always
         };
         if run.no_cache || is_useless(newest) || self.sharing.disturbed.contains(&self.steps[&newest.0].0.id) {
             return;

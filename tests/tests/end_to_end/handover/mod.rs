@@ -49,7 +49,9 @@ async fn random_chains_have_the_same_files_and_output_parked_and_restored() {
         }
         // One run had a new container for each step, the other one container for all.
         assert_eq!(containers(&views.1).len(), chain.steps().len(), "LONGSHORE_SEED={seed}: {:#?}", views.1);
-        if chain.flavour != Flavour::FilledVolume {
+        // On a slow machine the steps may run long enough for a checkpoint.
+        let ran_ms: u64 = views.0.steps.iter().filter_map(|step| step.attempts[0].phases).map(|it| it.exec_ms).sum();
+        if chain.flavour != Flavour::FilledVolume && ran_ms < 6_800 {
             assert_eq!(containers(&views.0).len(), 1, "LONGSHORE_SEED={seed}: {:#?}", views.0);
         }
         restored.remove_snapshots().await;

@@ -28,8 +28,8 @@ async fn seal(bench: &Bench, container: &ContainerName, id: &SnapshotId, form: S
 /// Runs a script, and returns its snapshot and its output.
 async fn sealed(bench: &Bench, image: &str, script: &str, way: SnapshotWay) -> (SnapshotId, String) {
     let spec = bench.spec_on(image, script);
-    bench.create(&spec).await;
     bench.engine.expect_snapshot(&spec.name);
+    bench.create(&spec).await;
     let ran = bench::read(bench.start(&spec).await).await;
     assert_eq!(ran.code(), 0, "{ran:?}");
     let id = bench.snapshot();
