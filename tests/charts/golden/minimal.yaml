@@ -75,6 +75,8 @@ spec:
           value: '30'
         - name: LONGSHORE_LOG_FORMAT
           value: json
+        - name: LONGSHORE_SNAPSHOTS
+          value: commit
         ports:
         - name: metrics
           containerPort: 9464

@@ -74,6 +74,8 @@ spec:
           value: '60'
         - name: LONGSHORE_LOG_FORMAT
           value: json
+        - name: LONGSHORE_SNAPSHOTS
+          value: commit
         - name: LONGSHORE_DISK_HIGH
           value: '80'
         ports:

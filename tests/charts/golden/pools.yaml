@@ -75,6 +75,8 @@ spec:
           value: '30'
         - name: LONGSHORE_LOG_FORMAT
           value: json
+        - name: LONGSHORE_SNAPSHOTS
+          value: commit
         ports:
         - name: metrics
           containerPort: 9464
@@ -222,6 +224,8 @@ spec:
           value: '30'
         - name: LONGSHORE_LOG_FORMAT
           value: json
+        - name: LONGSHORE_SNAPSHOTS
+          value: commit
         ports:
         - name: metrics
           containerPort: 9464
@@ -372,6 +376,8 @@ spec:
           value: '30'
         - name: LONGSHORE_LOG_FORMAT
           value: json
+        - name: LONGSHORE_SNAPSHOTS
+          value: commit
         ports:
         - name: metrics
           containerPort: 9464

@@ -78,6 +78,8 @@ spec:
           value: '30'
         - name: LONGSHORE_LOG_FORMAT
           value: json
+        - name: LONGSHORE_SNAPSHOTS
+          value: commit
         - name: DOCKER_CONFIG
           value: /etc/longshore/docker
         ports:

@@ -82,6 +82,8 @@ spec:
           value: '30'
         - name: LONGSHORE_LOG_FORMAT
           value: json
+        - name: LONGSHORE_SNAPSHOTS
+          value: commit
         - name: SSL_CERT_FILE
           value: /etc/longshore-ca/ca.crt
         - name: SSL_CERT_DIR
