@@ -26,7 +26,7 @@ pub(super) fn pack(layer: &Path, out: impl Write) -> io::Result<()> {
 
 struct Tar<W: Write> {
     builder: Builder<W>,
-    /// One entry for each directory above the next file.
+    /// Whether each ancestor directory of the next file has a default ACL, outermost first.
     has_default_acl: Vec<bool>,
 }
 

@@ -16,7 +16,7 @@ use crate::api::{errors, local_name};
 use crate::layers;
 use crate::parts::Parts;
 
-/// One chunk is packed while the Engine takes the one before.
+/// How many chunks of a layer's tar are buffered, so that packing and `docker load` overlap.
 const PIECES_MAX: usize = 2;
 
 pub(crate) async fn make_ordinary(parts: &Parts, snapshot: &SnapshotId, scratch: &Path) -> Result<(), EngineError> {

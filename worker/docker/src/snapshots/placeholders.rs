@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 pub(crate) struct Prepared {
     /// The name of the placeholder image, while the Engine might have it.
     pub(crate) image: Option<String>,
-    /// That image's top layer, while it is certain to have its marker.
+    /// The top layer of the placeholder image. `None` once an exchange may have filled it.
     pub(crate) placeholder: Option<PlaceholderLayer>,
 }
 
