@@ -27,6 +27,9 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_mins(1);
 /// The size limit for a response body. It is large enough for a run of 10,000 steps with all their attempts.
 const RESPONSE_BYTES_MAX: usize = 256 * 1024 * 1024;
 
+/// How much of an uploaded file is read at once. Each read is a round trip to another thread.
+const UPLOAD_PIECE_BYTES: usize = 256 * 1024;
+
 /// Carries a client's requests to a coordinator.
 #[derive(Clone, Debug)]
 pub struct Transport(Destination);
@@ -213,9 +216,9 @@ async fn send_http(
         Payload::Json(json) => builder.header(CONTENT_TYPE, "application/json").body(json),
         Payload::Bytes(bytes) => builder.body(bytes),
         Payload::Secret(value) => builder.body(value.0),
-        Payload::File(file, bytes) => {
-            builder.header(CONTENT_LENGTH, bytes).body(Body::wrap_stream(ReaderStream::new(file)))
-        }
+        Payload::File(file, bytes) => builder
+            .header(CONTENT_LENGTH, bytes)
+            .body(Body::wrap_stream(ReaderStream::with_capacity(file, UPLOAD_PIECE_BYTES))),
     };
     // An upload has no time limit.
     let response = if is_upload {
@@ -242,9 +245,9 @@ async fn send_in_process(service: ApiService, request: Request) -> Response {
         Payload::Json(json) => message.header(CONTENT_TYPE, "application/json").body(Body::from(json)),
         Payload::Bytes(bytes) => message.body(Body::from(bytes)),
         Payload::Secret(value) => message.body(Body::from(value.0)),
-        Payload::File(file, bytes) => {
-            message.header(CONTENT_LENGTH, bytes).body(Body::wrap_stream(ReaderStream::new(file)))
-        }
+        Payload::File(file, bytes) => message
+            .header(CONTENT_LENGTH, bytes)
+            .body(Body::wrap_stream(ReaderStream::with_capacity(file, UPLOAD_PIECE_BYTES))),
     };
     let message = message.expect("our own paths and headers are well formed");
     let Ok(response) = service.oneshot(message).await;

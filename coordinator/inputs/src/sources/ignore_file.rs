@@ -42,12 +42,15 @@ impl IgnoreRules {
     /// Adds the rules of a directory. They hold for everything below it.
     pub(super) fn enter(&mut self, base: &Directory, dir: &DirEntry) -> Result<(), IgnoreFileError> {
         let path = dir.path().join(IGNORE_FILE);
+        // Most directories have no such file, and reading it would first resolve each component of its path. If the
+        // directory itself is inaccessible, the walk reports that next.
+        if path.symlink_metadata().is_err() {
+            return Ok(());
+        }
         let bytes = match base.read_patterns(&path) {
             Ok(bytes) => bytes,
-            // There is no such file, or it is a directory of that name.
+            // The name belongs to a dangling link or to a directory.
             Err(error) if matches!(error.kind(), NotFound | NotADirectory | IsADirectory) => return Ok(()),
-            // The directory itself is inaccessible. Ignore the error here, because the directory walk reports it next.
-            Err(_) if path.symlink_metadata().is_err() => return Ok(()),
             Err(error) => return Err(IgnoreFileError { path, reason: error.to_string() }),
         };
         let rules = parse(dir.path(), bytes).map_err(|reason| IgnoreFileError { path, reason })?;

@@ -128,9 +128,9 @@ struct Packer<'d> {
     ignored: IgnoreRules,
     context_rules: DockerIgnore,
     filter: Option<Filter<'d>>,
-    /// The current entry's ancestor directories that are not packed yet. They are packed as soon as something in them
-    /// is.
-    pending: Vec<PathBuf>,
+    /// The current entry's ancestor directories that are not packed yet, with their depths. They are packed as soon as
+    /// something in them is.
+    pending: Vec<(usize, PathBuf)>,
     /// The Dockerfile's path. It is reset to `None` once the walk has packed the Dockerfile as a regular file.
     dockerfile: Option<PathBuf>,
     buffer: Vec<u8>,
@@ -178,19 +178,19 @@ impl<'d> Packer<'d> {
         self.base
             .spend(ENTRY_COST + compared as u64 * COMPARISON_COST)
             .map_err(|error| self.unreadable(entry.path(), error))?;
-        let verdict = self.context_rules.verdict(self.name(entry.path()), is_dir);
+        let name = self.name(entry.path());
+        let verdict = self.context_rules.verdict(name, is_dir);
         if self.ignored.ignore(&entry) || verdict == Verdict::Out {
             return Ok(skip);
         }
-        self.pending.retain(|dir| entry.path().starts_with(dir));
-        let name = self.name(entry.path());
+        self.pending.retain(|(depth, _)| *depth < entry.depth());
         let is_unwanted = entry.depth() > 0 && self.filter.as_mut().is_some_and(|is_wanted| !is_wanted(name, &entry));
         if verdict == Verdict::InWithContent || is_unwanted {
-            self.pending.extend(is_dir.then(|| entry.path().to_owned()));
+            self.pending.extend(is_dir.then(|| (entry.depth(), entry.path().to_owned())));
         } else if entry.depth() > 0 {
             // Pack the entry, starting with any parent directories that are not packed yet. The source directory itself
             // (depth 0) gets no tar entry, so that its target directory in the container keeps its own mode.
-            for dir in std::mem::take(&mut self.pending) {
+            for (_, dir) in std::mem::take(&mut self.pending) {
                 self.entries += u64::from(matches!(self.add_path(&dir)?, Added::Directory));
             }
             self.dockerfile.take_if(|file| file == entry.path() && entry.file_type().is_file());
@@ -202,9 +202,9 @@ impl<'d> Packer<'d> {
                     // replaced it.
                     return Ok(skip);
                 }
-                Added::Special => self.special.push(self.name(entry.path()).to_owned()),
+                Added::Special => self.special.push(name.to_owned()),
                 Added::Vanished => {
-                    self.vanished.push(self.name(entry.path()).to_owned());
+                    self.vanished.push(name.to_owned());
                     return Ok(skip);
                 }
             }
