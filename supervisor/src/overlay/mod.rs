@@ -39,7 +39,7 @@ pub use self::exchange::{Exchange, PlaceholderLayer};
 pub use self::mount::{Overlay, sees_trusted_attributes};
 pub use self::record::{LayerIds, Located};
 pub use self::store::{LayerFormat, LayerStore};
-pub use self::survey::{Survey, sockets};
+pub use self::survey::{Listing, Survey};
 pub use self::unfit::{Obstacle, Unfit};
 
 /// Calls `found` for every entry below a directory, with the entry's path relative to that directory. Links are not

@@ -15,7 +15,7 @@ use super::dump::dump;
 use super::exchange::{Exchange, PlaceholderLayer};
 use super::pack::pack;
 use super::record::{self, Located};
-use super::survey::{Survey, sockets};
+use super::survey::{Listing, Survey};
 
 /// The size of the chunks in which a layer is sent. Larger ones would not fit into a socket's buffer.
 const CHUNK_BYTES: usize = 128 * 1024;
@@ -33,7 +33,7 @@ pub enum LayerFormat {
 enum Call {
     Swap(Exchange),
     Survey(PathBuf),
-    Sockets(PathBuf),
+    List(PathBuf),
     Sync(PathBuf),
     Locate(PathBuf, Vec<String>),
     FindCopies(PathBuf, Vec<String>),
@@ -67,9 +67,9 @@ impl LayerStore {
         self.call(&Call::Survey(layer))
     }
 
-    /// Runs [`sockets`].
-    pub fn sockets(self, layer: PathBuf) -> io::Result<Vec<String>> {
-        self.call(&Call::Sockets(layer))
+    /// Runs [`Listing::of`].
+    pub fn list(self, layer: PathBuf) -> io::Result<Listing> {
+        self.call(&Call::List(layer))
     }
 
     /// Syncs the file system that has this directory.
@@ -130,7 +130,7 @@ pub(super) fn serve(mut worker: Connection) -> io::Result<()> {
     match worker.receive()? {
         Call::Swap(exchange) => reply(worker, exchange.swap()),
         Call::Survey(layer) => reply(worker, Survey::of(&layer)),
-        Call::Sockets(layer) => reply(worker, sockets(&layer)),
+        Call::List(layer) => reply(worker, Listing::of(&layer)),
         Call::Sync(directory) => reply(worker, sync(&directory)),
         Call::Locate(home, diff_ids) => reply(worker, record::locate(&home, &diff_ids)),
         Call::FindCopies(home, origins) => reply(worker, record::find_copies(&home, &origins)),

@@ -42,24 +42,32 @@ impl Survey {
     }
 }
 
-/// Lists the Unix socket files in a container's writable layer, by their paths in the container. Fails if the worker
-/// cannot read the layer. The supervisor must then search the container's whole file system instead.
-///
-/// Nothing runs in the container that could change the layer meanwhile, and links are not followed. The supervisor
-/// checks each path before it removes anything.
-pub fn sockets(layer: &Path) -> io::Result<Vec<String>> {
-    let mut found = Vec::new();
-    walk(layer, |path, _, kind| -> io::Result<()> {
-        if kind.is_socket() {
-            let path = path.to_str().ok_or_else(|| io::Error::other("the name is not UTF-8, as JSON needs it"))?;
-            found.push(format!("/{path}"));
-            if found.len() > SOCKETS_MAX {
-                return Err(io::Error::other("too many sockets to list"));
+/// What the names and types of a layer's files show. This takes a fraction of a [`Survey`]'s time.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Listing {
+    /// The names that no snapshot may have. The sizes are not set.
+    pub contents: Contents,
+    /// The Unix socket files, by their paths in the container. The supervisor checks each path before it removes
+    /// anything. `None` if there are too many or a name is not UTF-8, so that the supervisor must search for them.
+    pub sockets: Option<Vec<String>>,
+}
+
+impl Listing {
+    /// Lists a layer's directory without following links.
+    pub fn of(layer: &Path) -> io::Result<Self> {
+        let mut listing = Self { contents: Contents::default(), sockets: Some(Vec::new()) };
+        walk(layer, |path, _, kind| -> io::Result<()> {
+            listing.contents.add_name(path);
+            if kind.is_socket() {
+                match (&mut listing.sockets, path.to_str()) {
+                    (Some(found), Some(path)) if found.len() < SOCKETS_MAX => found.push(format!("/{path}")),
+                    _ => listing.sockets = None,
+                }
             }
-        }
-        Ok(())
-    })?;
-    Ok(found)
+            Ok(())
+        })?;
+        Ok(listing)
+    }
 }
 
 #[cfg(test)]
@@ -78,7 +86,7 @@ mod tests {
         fs::write(layer.path().join("a/file"), "").unwrap();
         let _inside = UnixListener::bind(layer.path().join("a/b/sock")).unwrap();
         std::os::unix::fs::symlink(elsewhere.path(), layer.path().join("link")).unwrap();
-        assert_eq!(sockets(layer.path()).unwrap(), ["/a/b/sock"]);
-        assert!(sockets(&layer.path().join("nowhere")).is_err());
+        assert_eq!(Listing::of(layer.path()).unwrap().sockets.unwrap(), ["/a/b/sock"]);
+        assert!(Listing::of(&layer.path().join("nowhere")).is_err());
     }
 }

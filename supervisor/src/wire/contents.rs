@@ -62,9 +62,9 @@ impl Contents {
 
     /// Records an entry of any type if its name is reserved. `path` is relative to the container's root.
     pub fn add_name(&mut self, path: &Path) {
-        self.has_marker |= path.strip_prefix(".").unwrap_or(path) == Path::new(MARKER);
-        let reserved = path.file_name().is_some_and(|name| Self::is_reserved(name.as_bytes()));
-        if reserved && self.reserved.len() < FILES_MAX {
+        let name = path.file_name().unwrap_or_default().as_bytes();
+        self.has_marker |= name == MARKER.as_bytes() && path.strip_prefix(".").unwrap_or(path) == Path::new(MARKER);
+        if Self::is_reserved(name) && self.reserved.len() < FILES_MAX {
             self.reserved.push(shown(path));
         }
     }

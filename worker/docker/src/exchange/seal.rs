@@ -117,16 +117,16 @@ pub(crate) async fn seal(
     let form = if is_replacing { SnapshotForm::Ordinary } else { form };
     let mut seal = Seal { parts, container, subject: &subject, prepared: &mut prepared, snapshot, form, scratch };
     if seal.prepared.placeholder.is_none() && Box::pin(seal.is_filled()).await? {
-        return Box::pin(seal.finish(None)).await;
+        return Box::pin(seal.finish()).await;
     }
     snapshots::check_idle(&parts.supervisors, container, &subject.inspected).await?;
     if let Some(way) = Box::pin(seal.why_commit()).await? {
         return Box::pin(seal.commit(way)).await;
     }
     match Box::pin(seal.swap()).await {
-        Ok(bytes) => Box::pin(seal.finish(Some(bytes))).await,
+        Ok(()) => Box::pin(seal.finish()).await,
         Err(error @ (EngineError::Unreachable { .. } | EngineError::ReservedNames { .. })) => Err(error),
-        Err(_) if Box::pin(seal.is_filled()).await? => Box::pin(seal.finish(None)).await,
+        Err(_) if Box::pin(seal.is_filled()).await? => Box::pin(seal.finish()).await,
         Err(error) => {
             tracing::info!(%container, %error, "cannot exchange a container's layer, and commits it");
             // Without its placeholder, a swap that got no answer cannot happen during the commit.
@@ -194,28 +194,26 @@ impl Seal<'_> {
         }
     }
 
-    /// Moves the container's files into its placeholder, and returns their size.
-    async fn swap(&mut self) -> Result<u64, EngineError> {
+    /// Moves the container's files into its placeholder.
+    async fn swap(&mut self) -> Result<(), EngineError> {
         let Self { parts, container, .. } = *self;
         let layer = prepare(parts, &self.subject.parent, &self.subject.draft, self.prepared).await?;
         let exchange = self.subject.exchange(parts, layer).await?;
         let overlay = &exchange.overlay;
-        let [surveyed, searched] = [overlay.upper(); 2].map(Path::to_owned);
+        let upper = overlay.upper().to_owned();
         let clean = async {
-            let sockets = parts.supervisors.in_layers(overlay.home(), |store| store.sockets(searched)).await;
-            parts.supervisors.clean_listed(container, sockets.ok()).await
+            let listing = parts.supervisors.in_layers(overlay.home(), |store| store.list(upper)).await?;
+            parts.supervisors.clean_listed(container, listing.sockets).await?;
+            // The verdict of a step must not depend on whether its files ever leave this host.
+            snapshots::check_names(&listing.contents, container)
         };
-        let survey = parts.supervisors.in_layers(overlay.home(), |store| store.survey(surveyed));
-        let (survey, cleaned, synced) = tokio::join!(survey, clean, placeholder::sync(parts, overlay.home()));
-        let survey = cleaned.and(synced).and(survey)?;
-        // The verdict of a step must not depend on whether its files ever leave this host.
-        snapshots::check_names(&survey.contents, container)?;
-        placeholder::fill(parts, exchange).await?;
-        Ok(survey.stored_bytes)
+        let (cleaned, synced) = tokio::join!(clean, placeholder::sync(parts, overlay.home()));
+        cleaned.and(synced)?;
+        placeholder::fill(parts, exchange).await
     }
 
-    /// Ends the container, and publishes the filled placeholder. `bytes` is its size, if that is known.
-    async fn finish(&mut self, bytes: Option<u64>) -> Result<Committed, EngineError> {
+    /// Ends the container, and publishes the filled placeholder.
+    async fn finish(&mut self) -> Result<Committed, EngineError> {
         let Self { parts, container, snapshot, .. } = *self;
         let draft = &self.subject.draft;
         let gone = || EngineError::Gone { name: container.to_string() };
@@ -224,8 +222,9 @@ impl Seal<'_> {
         if matches!(state.status, Some(REMOVING | DEAD)) {
             return Err(gone());
         }
-        Box::pin(lifecycle::stop_idle(parts, container)).await?;
-        let bytes = if bytes.is_some() { bytes } else { self.size_of(draft).await };
+        // Both take longer with more files, because the kernel frees the container's inodes.
+        let (stopped, bytes) = tokio::join!(Box::pin(lifecycle::stop_idle(parts, container)), self.size_of(draft));
+        stopped?;
         let way = match self.form {
             SnapshotForm::Fastest => {
                 Box::pin(sync(parts)).await?;

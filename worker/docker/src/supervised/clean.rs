@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use longshore_engine::{Cleaned, ContainerName, EngineError};
 use longshore_protocol::process::blocking;
-use longshore_supervisor::overlay::sockets;
+use longshore_supervisor::overlay::Listing;
 use longshore_supervisor::wire::{self, Clean, Undo};
 use tokio::time::timeout;
 
@@ -20,7 +20,7 @@ impl Supervisors {
     pub(crate) async fn clean(&self, container: &ContainerName) -> Result<Cleaned, EngineError> {
         let supervised = self.require(container).await?;
         let sockets = match supervised.layer.clone() {
-            Some(layer) => blocking(move || sockets(&layer).ok()).await,
+            Some(layer) => blocking(move || Listing::of(&layer).ok()?.sockets).await,
             None => None,
         };
         self.clean_listed(container, sockets).await
