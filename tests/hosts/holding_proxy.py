@@ -6,6 +6,9 @@ import threading
 from contextlib import suppress
 from socketserver import BaseRequestHandler, ThreadingUnixStreamServer
 
+# The end of a `docker load`. A worker may have begun the request long before.
+LOAD = rb'(?s).*"RepoTags"'
+
 
 class HoldingProxy(ThreadingUnixStreamServer):
     """Passes calls on to an Engine, and keeps back the answer to those that match a pattern, until `release`."""

@@ -6,14 +6,14 @@ import uuid
 import pytest
 from disks import NOT_ROOT, as_root, own_host
 from harness import ADMIN, BUSYBOX, TIMEOUT_S, until
-from holding_proxy import HoldingProxy
+from holding_proxy import LOAD, HoldingProxy
 
 STORES = ["overlay2", "containerd"]
 CHECK = "seq 400000 | cmp - /numbers; [ ! -e /bin/yes ]"
 
 # The Engine has executed the call, and the worker has not got its answer.
 POINTS = {
-    "placeholder loaded": rb"POST \S*/images/load",
+    "placeholder loaded": LOAD,
     "swapped": rb"POST \S*/containers/\S*/wait",
     "named": rb"POST \S*/images/longshore-draft\S*/tag",
 }

@@ -8,7 +8,7 @@ import socket
 import pytest
 from disks import NOT_ROOT, as_root, loop_disk, own_host
 from harness import ADMIN, AS_ROOT, BUSYBOX, TIMEOUT_S, until
-from holding_proxy import HoldingProxy
+from holding_proxy import LOAD, HoldingProxy
 from registry import running_registry, small_layer
 
 STORES = ["overlay2", "containerd"]
@@ -65,7 +65,7 @@ def test_a_snapshot_that_the_engine_has_just_made_is_whole_or_unused(user, store
     call = {
         "committed": rb"POST \S*/commit",
         "committed-and-named": rb"DELETE \S*/images/longshore-draft",
-        "loaded": rb"POST \S*/images/load",
+        "loaded": LOAD,
         "loaded-and-named": rb"DELETE \S*/images/longshore-draft",
     }[moment]
     with own_host(user, store) as host, HoldingProxy(host, call) as proxy:

@@ -36,7 +36,9 @@ const HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255];
 /// The final deflate block (RFC 1951), which is uncompressed and empty.
 const LAST_BLOCK: [u8; 5] = [1, 0, 0, 0xff, 0xff];
 
-const ZSTD_LEVEL: i32 = 1;
+/// For Python packages, this level takes a fifth less time than level 1, and its blobs are an eighth larger. Faster
+/// levels would lose more time on a gigabit network than they save.
+const ZSTD_LEVEL: i32 = -1;
 
 /// What is known about a layer's archive before it is read.
 #[derive(Clone, Copy)]

@@ -59,7 +59,7 @@ pub(super) async fn create(parts: &Parts, parent: &ImageInspect, draft: &str) ->
         exchanged::mark(&mut settings, &OrdinaryBase { id, layers: image_layers });
     }
     let config = layered::config(parent, &settings, &layers, &jiff::Timestamp::now().to_string());
-    load_on_present(&parts.api, draft, config, image_layers, vec![tar]).await?;
+    load_on_present(&parts.api, &parts.next_load, draft, config, image_layers, vec![tar]).await?;
     Ok(layer)
 }
 

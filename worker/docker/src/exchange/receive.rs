@@ -37,6 +37,7 @@ pub(crate) async fn restore(
     let draft = parts.snapshots.draft();
     let restored = Box::pin(restore_as(parts, draft.name(), restore, pieces)).await;
     draft.remove().await;
+    parts.next_load.open(&parts.api);
     restored
 }
 
@@ -51,7 +52,7 @@ async fn restore_as(
     let (layers, tars): (Vec<_>, Vec<_>) =
         restore.missing.iter().map(|origin| placeholder::add_layer(&mut diff_ids, Some(origin))).unzip();
     let config = config(restore, &diff_ids).map_err(|error| errors::refused("layers", 400, error.to_string()))?;
-    load_on_present(&parts.api, draft, config, restore.present.len(), tars).await?;
+    load_on_present(&parts.api, &parts.next_load, draft, config, restore.present.len(), tars).await?;
 
     let directories = tokio::select! {
         unpacked = unpack(parts, &home, &layers, pieces) => unpacked?,

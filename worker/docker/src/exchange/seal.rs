@@ -46,6 +46,10 @@ pub(crate) fn expect(parts: &Arc<Parts>, container: &ContainerName) {
         let draft = parts.snapshots.draft_of_container(&created.id?);
         prepared.placeholder = Some(prepare(&parts, &parent, &draft, &mut prepared).await.ok()?);
         drop(prepared);
+        // A local run may have no further step, and the Engine would log its unfinished load as an error.
+        if parts.supervisors.duty()?.findings.is_none() {
+            parts.next_load.open(&parts.api);
+        }
         // Start the viewer now, where the step's end cannot interrupt that.
         parts.supervisors.in_layers(&home, |_| Ok(())).await.ok()?;
         preparation.has_ended.run_until_cancelled(placeholder::keep_syncing(&parts, &home)).await

@@ -31,7 +31,7 @@ pub(crate) async fn load(
     };
     let scratch = verification.needed(api).await?;
     let draft = snapshots.draft();
-    let Request { mut archive, answer } = next.take().await.unwrap_or_else(|| Request::open(api.clone()));
+    let Request { mut archive, answer } = next.request(api).await;
     let mut note = None;
     let written = async {
         write_layers(&mut archive, load, copied, pieces).await?;
@@ -82,12 +82,13 @@ pub(crate) async fn load_present(api: &Api, image_name: &str, layers: &[Digest])
 /// refuse one with a wrong digest. The containerd store needs some blob for each layer, or it hides the configuration.
 pub(crate) async fn load_on_present(
     api: &Api,
+    next: &NextLoad,
     image_name: &str,
     config: Bytes,
     present: usize,
     mut new: Vec<Bytes>,
 ) -> Result<(), EngineError> {
-    let Request { mut archive, answer } = Request::open(api.clone());
+    let Request { mut archive, answer } = next.request(api).await;
     let layers = std::iter::repeat_n(0, present).chain(0..new.len());
     if new.is_empty() {
         new.push(Bytes::from_static(&[0; 1024])); // an empty tar

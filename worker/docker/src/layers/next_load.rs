@@ -33,7 +33,7 @@ struct Waiting {
 
 impl NextLoad {
     /// Opens a `docker load` request in advance, unless one is already open.
-    pub(super) fn open(&self, api: &Api) {
+    pub(crate) fn open(&self, api: &Api) {
         if api.client().client_version().minor_version > API_MINOR_MAX {
             return;
         }
@@ -44,8 +44,13 @@ impl NextLoad {
         });
     }
 
+    /// The request for a load that begins now.
+    pub(super) async fn request(&self, api: &Api) -> Request {
+        self.take().await.unwrap_or_else(|| Request::open(api.clone()))
+    }
+
     /// Takes the request that was opened in advance, unless it has expired or the Engine has ended it.
-    pub(super) async fn take(&self) -> Option<Request> {
+    async fn take(&self) -> Option<Request> {
         let Waiting { wanted, task } = self.0.lock().take()?;
         wanted.cancel();
         task.await.ok()?.filter(|request| !request.answer.is_finished())
