@@ -4,7 +4,7 @@
 //! the store.
 
 use longshore_pipeline::SnapshotRule;
-use longshore_protocol::RunId;
+use longshore_protocol::{EngineId, RunId};
 
 use super::{Core, Decision};
 use crate::journal::{CacheChange, CacheKey, CacheRecord, Millis, Verdict};
@@ -83,7 +83,10 @@ impl Core {
         {
             return false;
         }
-        let has_files = if keeps_snapshot || (has_children && planned.runs_once()) {
+        let has_files = if keeps_snapshot {
+            // Another Engine may have the same name for the exchanged layers of an earlier result.
+            self.has_snapshot_on(record, |engine| *engine == record.shared.engine)
+        } else if has_children && planned.runs_once() {
             self.has_snapshot(record) // nothing would rebuild it
         } else {
             !has_children || record.shared.result.snapshot.is_some()
@@ -96,6 +99,11 @@ impl Core {
     /// Whether a live worker has listed a record's snapshot, or the record is too new for any heartbeat to list the
     /// snapshot.
     pub(super) fn has_snapshot(&self, record: &CacheRecord) -> bool {
+        self.has_snapshot_on(record, |_| true)
+    }
+
+    /// Like [`has_snapshot`](Self::has_snapshot), but counts the copies on some Engines only.
+    fn has_snapshot_on(&self, record: &CacheRecord, counts: impl Fn(&EngineId) -> bool) -> bool {
         let Some(snapshot) = &record.shared.result.snapshot else { return false };
         let unlisted = |worker| {
             self.fleet
@@ -103,7 +111,7 @@ impl Core {
                 .get(worker)
                 .is_none_or(|status| status.listed_at_ms < record.made_at_ms + LISTING_DELAY_MS)
         };
-        self.fleet.with_copy(snapshot).any(|worker| self.slots.of_worker(worker).is_some())
+        self.fleet.with_copy(snapshot).any(|worker| self.slots.of_worker(worker).is_some_and(|it| counts(&it.engine)))
             || self.slots.beside(&record.shared.engine).any(unlisted)
     }
 

@@ -94,9 +94,7 @@ impl Core {
         if is_of_row(index) || run.planned(index).snapshot == SnapshotRule::Always || !run.caches_files(index) {
             return false;
         }
-        let live = self.state.workers.values().filter(|worker| worker.alive).map(|worker| &worker.hello);
-        let mut earlier = live.filter(|hello| !hello.capabilities.has(Capability::ExchangedLayers));
-        !earlier.any(|hello| self.slots.beside(&hello.engine).nth(1).is_some())
+        !self.slots.earlier_release_shares_engine()
             && !run.children_of(run.original(index)).any(|child| is_of_row(child) || run.rows.head_of(child).is_some())
     }
 

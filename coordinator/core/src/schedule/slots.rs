@@ -17,6 +17,8 @@ pub(crate) struct Slots {
     workers: BTreeMap<WorkerId, WorkerSlots>,
     pools: BTreeMap<PoolName, PoolSlots>,
     beside: BTreeMap<EngineId, BTreeSet<WorkerId>>,
+    /// The workers of releases that do not know exchanged layers.
+    earlier: BTreeSet<WorkerId>,
     /// By pool: the workers that can fetch snapshots and have a spare slot.
     idle: BTreeMap<PoolName, BTreeSet<WorkerId>>,
     /// By pool: all workers, the one with the least [load](WorkerSlots::load) first.
@@ -163,6 +165,7 @@ impl Slots {
             if let Some(by_load) = self.by_load.get_mut(&before.pool) {
                 by_load.remove(&(before.load(), worker.clone()));
             }
+            self.earlier.remove(worker);
             self.workers.remove(worker);
         }
         if let Some(now) = now {
@@ -179,6 +182,9 @@ impl Slots {
                 self.idle.entry(now.pool.clone()).or_default().insert(worker.clone());
             }
             self.by_load.entry(now.pool.clone()).or_default().insert((now.load(), worker.clone()));
+            if !now.capabilities.has(Capability::ExchangedLayers) {
+                self.earlier.insert(worker.clone());
+            }
             self.workers.insert(worker.clone(), now);
         }
         before
@@ -262,6 +268,11 @@ impl Slots {
     /// The workers that support transfers and have a spare slot.
     pub(crate) fn idle(&self, pool: &PoolName) -> impl Iterator<Item = (&WorkerId, &WorkerSlots)> {
         self.idle.get(pool).into_iter().flatten().map(|worker| (worker, &self.workers[worker]))
+    }
+
+    /// Whether a worker that does not know exchanged layers shares its Engine with another worker.
+    pub(crate) fn earlier_release_shares_engine(&self) -> bool {
+        self.earlier.iter().any(|worker| self.beside(&self.workers[worker].engine).nth(1).is_some())
     }
 
     /// The live workers that use a Docker Engine.

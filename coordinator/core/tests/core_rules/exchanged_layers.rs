@@ -77,3 +77,19 @@ fn p25_a_kept_snapshot_comes_neither_from_a_running_exchange_nor_from_its_record
         assert_eq!(second.dispatched(), [claim(run, "s", 1)]);
     }
 }
+
+#[test]
+fn p25_a_kept_snapshot_is_a_hit_only_while_its_own_host_has_it() {
+    for (holder, jobs) in [("a", 0), ("b", 1)] {
+        let mut core = TestCore::new();
+        core.join_newest("a", 1);
+        let (run, first) = core.submit_resolved(vec![kept(cached(step("s")))]);
+        core.pass_first("a", &first);
+        core.join_newest("b", 1);
+        core.has_snapshot(holder, core.snapshot_of(run, "s"));
+        core.ticks(3);
+        core.heartbeat("a", Vec::new());
+        core.heartbeat("b", Vec::new());
+        assert_eq!(core.submit_resolved(vec![kept(cached(step("s")))]).1.dispatched().len(), jobs, "{holder}");
+    }
+}
