@@ -3,7 +3,6 @@
 import os
 import shlex
 import shutil
-import socket
 import subprocess
 import tempfile
 import uuid
@@ -122,23 +121,25 @@ class Host:
         script = f'mount --bind {self.boot_id} /proc/sys/kernel/random/boot_id && exec "$@"'
         return ["unshare", "--mount", "sh", "-c", script, "sh"] if self.boot_id.exists() else []
 
-    def on_another_machine(self, name):
+    def on_another_machine(self, name, has_engine):
         """A command for root that executes its arguments with this host name, another boot id, and no Engine data."""
         boot_id = self.disk.folder / "remote_boot_id"
         boot_id.write_text(f"{uuid.UUID(int=1)}\n")
         script = f"hostname {name} && mount -t tmpfs none {self.disk.path}/data"
-        if name != socket.gethostname():
-            script += f" && mkdir {self.disk.path}/data/docker-3"  # as if that machine had an Engine of its own
+        if has_engine:
+            networks = self.disk.path / "data/docker-3/network/files"
+            script += f" && mkdir -p {networks} && echo others >{networks}/local-kv.db"
         script += f' && mount --bind {boot_id} /proc/sys/kernel/random/boot_id && exec "$@" --direct'
         return ["unshare", "--mount", "--uts", "sh", "-c", script, "sh"]
 
-    def start_worker(self, *flags, prefix=(), engine=None, remote=False, name="remote"):
+    def start_worker(self, *flags, prefix=(), engine=None, remote=False, name="remote", has_engine=True):
         """`prefix` is a command that root runs, and that executes its arguments.
 
         A `remote` worker has a host `name`, a boot id and a disk of its own, and survives the Engine's power cuts.
+        With `has_engine`, its machine has another Engine's data at the same path.
         """
         self.is_remote = remote
-        prefix = [*(self.on_another_machine(name) if remote else self.in_this_boot()), *prefix]
+        prefix = [*(self.on_another_machine(name, has_engine) if remote else self.in_this_boot()), *prefix]
         if prefix:
             command = [*AS_ROOT, *map(str, prefix), shutil.copy(BINARY, self.disk.folder)]
             self.user.binary = self.disk.folder / "worker.sh"

@@ -255,7 +255,7 @@ def test_a_local_run_drops_a_cache_that_another_state_directory_was_writing(user
         assert host.docker("volume", "ls", "--quiet", "--filter", "name=longshore-note") == ""
 
 
-@pytest.mark.parametrize("engine", ["usual", "without a bridge", "with the same host name"])
+@pytest.mark.parametrize("engine", ["usual", "without a bridge", "same host name", "same host name and path"])
 def test_a_remote_worker_drops_a_damaged_cache(user, engine, tmp_path):
     if engine == "without a bridge":
         dockerd = shutil.which("dockerd") or "/usr/sbin/dockerd"
@@ -263,7 +263,8 @@ def test_a_remote_worker_drops_a_damaged_cache(user, engine, tmp_path):
         (tmp_path / "dockerd").chmod(0o755)
     with own_host(user, programs=tmp_path) as host:
         assert ("bridge" in host.docker("network", "ls")) == (engine != "without a bridge")
-        host.start_worker(remote=True, name=socket.gethostname() if engine == "with the same host name" else "remote")
+        name = socket.gethostname() if "same host name" in engine else "remote"
+        host.start_worker(remote=True, name=name, has_engine=engine != "same host name")
         run = f"if [ $LONGSHORE_ATTEMPT = 1 ]; then {FILL_AND_WAIT}; fi; {IS_FULL_OR_EMPTY}"
         user.ok("submit", user.file(with_cache("busy", run)))
         until("the cache is filled", lambda: host.sizes("filled"))

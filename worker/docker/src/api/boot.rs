@@ -9,7 +9,6 @@ use std::sync::LazyLock;
 
 use bollard::query_parameters::ListNetworksOptionsBuilder;
 use longshore_engine::EngineError;
-use longshore_protocol::process::blocking;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -45,6 +44,8 @@ impl Boot {
 pub(super) struct BootHistory {
     /// The Engine's data directory, if the Engine has a local address and that path exists here.
     pub(super) data_path: Option<PathBuf>,
+    /// The result of [`Api::sees_data_root`], once it is certain.
+    is_own_path: Option<bool>,
     /// A random id for the time since the Engine was last unreachable.
     contact: Option<Uuid>,
     recovered: Option<Boot>,
@@ -56,7 +57,7 @@ impl Api {
         let kernel = self.data_root().await?.map(|_| BOOT_ID.clone());
         let engine_start = match self.network_id("bridge").await? {
             Some(id) => id,
-            None if kernel.is_some() || self.sees_data_root().await? => BOOT_ID.clone(),
+            None if kernel.is_some() || self.sees_data_root().await? == Some(true) => BOOT_ID.clone(),
             None => self.boots.lock().contact.get_or_insert_with(Uuid::new_v4).to_string(),
         };
         Ok(Boot { kernel, engine_start })
@@ -78,11 +79,16 @@ impl Api {
 
     /// Whether this worker sees the Engine's own data directory, as in a container on the Engine's host. Behind
     /// a forwarded socket the same path may belong to another Engine, which lacks the random id of this one's network.
-    async fn sees_data_root(&self) -> Result<bool, EngineError> {
-        let Some(path) = self.boots.lock().data_path.clone() else { return Ok(false) };
-        let Some(id) = self.network_id("none").await? else { return Ok(false) };
-        let has_id = move |networks: Vec<u8>| String::from_utf8_lossy(&networks).contains(&id);
-        Ok(blocking(move || std::fs::read(path.join("network/files/local-kv.db")).is_ok_and(has_id)).await)
+    /// `None` if the worker cannot tell, for example because it may not read the directory.
+    pub(super) async fn sees_data_root(&self) -> Result<Option<bool>, EngineError> {
+        if let Some(known) = self.boots.lock().is_own_path {
+            return Ok(Some(known));
+        }
+        let Some(path) = self.boots.lock().data_path.clone() else { return Ok(None) };
+        let Ok(networks) = tokio::fs::read(path.join("network/files/local-kv.db")).await else { return Ok(None) };
+        let is_own = self.network_id("none").await?.map(|id| String::from_utf8_lossy(&networks).contains(&id));
+        self.boots.lock().is_own_path = is_own;
+        Ok(is_own)
     }
 
     /// The id of a network. `None` if the Engine does not have it, or a socket proxy forbids the request.

@@ -62,7 +62,7 @@ pub(crate) struct Api {
     life: CancellationToken,
     /// The id of the worker that uses this connection. It is set when the worker starts.
     worker: Arc<OnceLock<WorkerId>>,
-    /// The cached result of [`Api::data_root`].
+    /// The result of [`Api::note_data_root`].
     data_root: Arc<OnceLock<Option<DataRoot>>>,
     boots: Arc<Mutex<boot::BootHistory>>,
 }
@@ -102,13 +102,14 @@ impl Api {
     /// The Engine's data directory, if the Engine runs on this host. A local socket does not prove that: it may lead
     /// into a virtual machine.
     pub(crate) async fn data_root(&self) -> Result<Option<&DataRoot>, EngineError> {
-        match self.data_root.get() {
-            Some(known) => Ok(known.as_ref()),
-            None => Ok(self.note_data_root(&self.limited("info", QUESTION, Box::pin(self.client.info())).await?)),
-        }
+        let root = match self.data_root.get() {
+            Some(known) => known.as_ref(),
+            None => self.note_data_root(&self.limited("info", QUESTION, Box::pin(self.client.info())).await?),
+        };
+        Ok(if root.is_some() && Box::pin(self.sees_data_root()).await? != Some(false) { root } else { None })
     }
 
-    /// Caches the result of [`Api::data_root`] from an `info` response, which saves a slow request later.
+    /// Caches what an `info` response says about the [data directory](Api::data_root), which saves a slow request later.
     pub(crate) fn note_data_root(&self, info: &SystemInfo) -> Option<&DataRoot> {
         let find = || {
             let path = info.docker_root_dir.as_ref().filter(|_| self.is_local())?;
