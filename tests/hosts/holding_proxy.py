@@ -1,23 +1,25 @@
-"""Stops a worker at one of its calls to the Engine."""
+"""Stops a worker at one of its calls to the Engine, or in the middle of a download."""
 
 import re
 import socket
 import threading
 from contextlib import suppress
-from socketserver import BaseRequestHandler, ThreadingUnixStreamServer
+from socketserver import BaseRequestHandler, ThreadingTCPServer, ThreadingUnixStreamServer
+from urllib.parse import urlsplit
 
 # The end of a `docker load`. A worker may have begun the request long before.
 LOAD = rb'(?s).*"RepoTags"'
 
 
-class HoldingProxy(ThreadingUnixStreamServer):
-    """Passes calls on to an Engine, and keeps back the answer to those that match a pattern, until `release`."""
+class Proxy:
+    """Passes calls on, and keeps back the answer to those that match a pattern, until `release`."""
 
     daemon_threads = True
+    passed_bytes = 0  # how much of such an answer gets through
 
-    def __init__(self, host, pattern):
-        super().__init__(str(host.disk.folder / "proxy"), Connection)
-        self.engine = host.engine.removeprefix("unix://")
+    def __init__(self, address, upstream, pattern):
+        super().__init__(address, Connection)
+        self.upstream = upstream
         self.hold(pattern)
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
@@ -34,23 +36,43 @@ class HoldingProxy(ThreadingUnixStreamServer):
         super().server_close()
 
 
+class HoldingProxy(Proxy, ThreadingUnixStreamServer):
+    """Stands before a host's Engine."""
+
+    def __init__(self, host, pattern):
+        super().__init__(str(host.disk.folder / "proxy"), host.engine.removeprefix("unix://"), pattern)
+
+
+class StallingProxy(Proxy, ThreadingTCPServer):
+    """Stands before a user's coordinator."""
+
+    passed_bytes = 500_000
+
+    def __init__(self, user, pattern):
+        super().__init__(("127.0.0.1", 0), ("127.0.0.1", urlsplit(user.url).port), pattern)
+        self.url = f"http://127.0.0.1:{self.server_address[1]}"
+
+
 class Connection(BaseRequestHandler):
     holds = False
+    answered_bytes = 0
 
     def handle(self):
-        with socket.socket(socket.AF_UNIX) as engine, suppress(OSError):
-            engine.connect(self.server.engine)
-            threading.Thread(target=self.answer, args=[engine], daemon=True).start()
+        with socket.socket(self.server.address_family) as upstream, suppress(OSError):
+            upstream.connect(self.server.upstream)
+            threading.Thread(target=self.answer, args=[upstream], daemon=True).start()
             while data := self.request.recv(65536):
                 self.holds |= bool(re.match(self.server.pattern, data)) and not self.server.is_released.is_set()
-                engine.sendall(data)
+                self.answered_bytes = 0
+                upstream.sendall(data)
 
-    def answer(self, engine):
+    def answer(self, upstream):
         with suppress(OSError):
-            while data := engine.recv(65536):
-                if self.holds:
+            while data := upstream.recv(65536):
+                if self.holds and self.answered_bytes >= self.server.passed_bytes:
                     self.server.has_held.set()
                     self.server.is_released.wait()
                     self.holds = False
+                self.answered_bytes += len(data)
                 self.request.sendall(data)
             self.request.shutdown(socket.SHUT_RDWR)

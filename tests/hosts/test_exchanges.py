@@ -2,19 +2,22 @@
 
 import json
 import uuid
+from functools import partial
 
 import pytest
 from disks import NOT_ROOT, as_root, own_host
 from harness import ADMIN, BUSYBOX, TIMEOUT_S, until
-from holding_proxy import LOAD, HoldingProxy
+from holding_proxy import LOAD, HoldingProxy, StallingProxy
 
 STORES = ["overlay2", "containerd"]
 CHECK = "seq 400000 | cmp - /numbers; [ ! -e /bin/yes ]"
+NUMBERS_BYTES = 2_688_895
 
 # The Engine has executed the call, and the worker has not got its answer.
 POINTS = {
     "placeholder loaded": LOAD,
     "swapped": rb"POST \S*/containers/\S*/wait",
+    "half unpacked": rb"GET ",  # a call to the coordinator
     "named": rb"POST \S*/images/longshore-draft\S*/tag",
 }
 
@@ -65,19 +68,22 @@ def check_host(user, host):
 @pytest.mark.parametrize("layer", ["own", "received"])
 def test_a_fault_at_each_point(user, store, fault, layer):
     keys = {"pool": "sender"} if layer == "received" else {}
-    with own_host(user, store) as host, HoldingProxy(host, b"never") as proxy:
-        engine = f"unix://{proxy.server_address}"
-        host.start_worker(engine=engine)
+    with own_host(user, store) as host, HoldingProxy(host, b"never") as engine, StallingProxy(user, b"never") as blobs:
+        start = partial(host.start_worker, "--coordinator", blobs.url, engine=f"unix://{engine.server_address}")
+        start()
         user.worker(ADMIN, "--pool", "sender")
         for point, call in POINTS.items():
-            if (layer, point) == ("received", "swapped"):
+            if (layer, point) in [("received", "swapped"), ("own", "half unpacked")]:
                 continue
             print(point)
             # After this run the worker has passed its trial, which makes the same calls.
             assert user.run(*pipeline(**keys)).outcome() == "passed"
+            proxy = blobs if point == "half unpacked" else engine
             proxy.hold(call)
             user.ok("submit", user.file(*pipeline(**keys)))
             assert proxy.has_held.wait(TIMEOUT_S)
+            if proxy is blobs:
+                until("a file is half written", lambda: any(0 < it < NUMBERS_BYTES for it in host.sizes("numbers")))
             if fault == "worker":
                 host.worker.kill()
                 host.worker.wait()
@@ -93,7 +99,7 @@ def test_a_fault_at_each_point(user, store, fault, layer):
                 host.docker("image", "prune", "--all", "--force", "--filter", "label=longshore.exchanged-above")
             proxy.release()
             if fault in ("worker", "power"):
-                host.start_worker(engine=engine)
+                start()
             user.ok("watch", "last")
             if fault == "worker":
                 assert len(parents_attempts(user)) == 1
@@ -144,3 +150,12 @@ def test_a_person_gets_an_ordinary_image_above_a_received_layer(user, store):
         above = user.run(parent, child | {"snapshot": "always"}).steps["s"]["attempts"][0]["snapshot"]
         assert [name.endswith(".local") for name in host.images("longshore/cache")] == [True]
         check_saved(user, host, above)
+
+
+def test_exchanged_layers_count_when_a_flat_copy_needs_room(user):
+    with own_host(user) as host:
+        host.start_worker("--pool", "exchanges")
+        user.worker(ADMIN, "--docker", host.engine, "--snapshots", "commit")
+        parent, child = pipeline(pool="exchanges", run="truncate -s 1G /holes")
+        user.ok("submit", user.file(parent, child | {"run": "true", "snapshot": "always"}))
+        until("the copy is refused", lambda: "takes at least" in user.call("why", "last", "s")[1])

@@ -60,7 +60,7 @@ impl Snapshots {
         // First remove anything that an earlier try to flatten has left under these names.
         self.remove_names(&names).await?;
         let made = async {
-            let Tree { bytes, created } = check_room(&self.api, container, free).await?;
+            let Tree { bytes, created } = check_room(&self.api, container, image, free).await?;
             let limit = self.time_limit.of(bytes);
             import(&self.api, container, &names, image, created, limit).await?;
             names.create(&self.api).await?;
@@ -166,20 +166,37 @@ struct Tree {
 }
 
 /// Measures the container's files, and fails if the Engine's disk is known to be too full for a flattened copy.
-async fn check_room(api: &Api, container: &str, free: Option<u64>) -> Result<Tree, EngineError> {
+async fn check_room(api: &Api, container: &str, image: &ImageInspect, free: Option<u64>) -> Result<Tree, EngineError> {
     let options = InspectContainerOptionsBuilder::new().size(true).build();
     let call = api.client().inspect_container(container, Some(options));
     // Use a long timeout, because the Engine visits every file to compute the container's size.
     let inspected = api.limited("size", time_limit::AT_LEAST, call).await;
     let inspected = inspected.map_err(|error| errors::gone(error, container))?;
-    let bytes = inspected.size_root_fs.and_then(|size| u64::try_from(size).ok());
-    if let Some((size, free)) = bytes.zip(free_bytes(layer_of(&inspected)).await.or(free))
+    let free = free_bytes(layer_of(&inspected)).await.or(free);
+    let bytes = match exchanged::base_of(image.config.as_ref()) {
+        // The Engine counts an exchanged layer with the size of its placeholder.
+        Some(_) => Some(exported_bytes(api, container, free.unwrap_or(u64::MAX)).await?),
+        None => inspected.size_root_fs.and_then(|size| u64::try_from(size).ok()),
+    };
+    if let Some((size, free)) = bytes.zip(free)
         && free < size + size / OVERHEAD_DIVISOR
     {
-        let reason = format!("{free} bytes are free, and the flat snapshot of {container} takes {size}");
+        let reason = format!("{free} bytes are free, and the flat snapshot of {container} takes at least {size}");
         return Err(EngineError::DiskFull { reason });
     }
     Ok(Tree { bytes, created: created(api, inspected.id.as_deref().unwrap_or(container)).await? })
+}
+
+/// The size of a container's files as a tar. Stops counting above `enough`.
+async fn exported_bytes(api: &Api, container: &str, enough: u64) -> Result<u64, EngineError> {
+    let mut tar = api.client().export_container(container).boxed();
+    let mut bytes = 0;
+    while bytes <= enough {
+        let piece = api.limited("size", time_limit::AT_LEAST, tar.try_next()).await;
+        let Some(piece) = piece.map_err(|error| errors::gone(error, container))? else { break };
+        bytes += piece.len() as u64;
+    }
+    Ok(bytes)
 }
 
 /// The free space on the disk that holds the container's files. Returns `None` if the Engine is on another host or in
