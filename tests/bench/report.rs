@@ -16,13 +16,19 @@ const USER_TEMPLATE: &str = include_str!("page.md");
 const INTERNALS_TEMPLATE: &str = include_str!("internals.md");
 
 /// The figures in the first table of the internals page, each with a short name for its baseline.
-const HEADLINES: [(&str, &str); 10] = [
-    ("chain10", "BuildKit"),
-    ("chain10-keys", "BuildKit"),
+const HEADLINES: [(&str, &str); 16] = [
+    ("project-cold", "BuildKit"),
+    ("project-cold-containerd", "BuildKit"),
+    ("project-first-edit", "BuildKit"),
+    ("project-first-edit-containerd", "BuildKit"),
+    ("project-unchanged", "BuildKit"),
+    ("project-unchanged-containerd", "BuildKit"),
+    ("snapshot-packages", "`docker commit`, `run`"),
+    ("snapshot-packages-containerd", "`docker commit`, `run`"),
+    ("move-packages", "`docker push`, `pull`, `run`"),
+    ("move-packages-containerd", "`docker push`, `pull`, `run`"),
     ("fan64", "`docker run`"),
     ("rows-patch", "`docker run`"),
-    ("rerun", "its first run"),
-    ("move300", "`docker push`, `pull`, `run`"),
     ("commits", "Celery, Docker SDK"),
     ("noop", "Celery"),
     ("output", "`docker exec > /dev/null`"),

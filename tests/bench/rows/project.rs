@@ -126,7 +126,8 @@ impl<const CONTAINERD: bool> Project<CONTAINERD> {
             if !output.status.success() || mark.is_some_and(|mark| printed.matches(&mark).count() < CHECKS.len()) {
                 return Err(Failure::new(format!("not every check passed with the edited source: {printed}")));
             }
-            runs.printed += &printed;
+            // Leave out the steps' own output.
+            runs.printed.extend(printed.split_inclusive('\n').filter(|line| !line.contains(" | ")));
         }
         Ok(runs)
     }
