@@ -148,8 +148,8 @@ impl<L: Layer> Row for Move<L> {
 
     fn settings(&self) -> String {
         format!(
-            "The registry listens on the loopback interface. {} Both sides are timed from the end of the commit to the \
-             child's first instruction. {}",
+            "The registry listens on the loopback interface. {} Both sides are timed from the end of the snapshot to \
+             the child's first instruction. {}",
             L::DESCRIPTION,
             self.engine
         )

@@ -154,7 +154,7 @@ steps:
 "#,
         )
         .await;
-    // A parent of several children is committed. The first child takes its container, the others start from the image.
+    // A parent of several children gets a snapshot, from which they start.
     run.until("the parent is committed", |view| step(view, "parent").outcome.is_some()).await;
     let engine = fleet.engine_of("one");
     let snapshot = run.step("parent").await.attempts[0].snapshot.clone().expect("a fork needs a commit");

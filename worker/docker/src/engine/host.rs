@@ -51,6 +51,7 @@ impl Host for DockerEngine {
 
     async fn end(&self) {
         self.parts.ipv6.end().await;
+        self.parts.next_load.end().await;
         // Stop the helper container that reads layers before removing the containers that hold network namespaces. Some
         // Engines can deadlock when several containers end at the same time.
         self.parts.supervisors.end_resets().await;

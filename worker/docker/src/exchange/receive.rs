@@ -37,8 +37,7 @@ pub(crate) async fn restore(
     let draft = parts.snapshots.draft();
     let restored = Box::pin(restore_as(parts, draft.name(), restore, pieces)).await;
     draft.remove().await;
-    parts.next_load.open(&parts.api);
-    restored
+    restored.map(|()| parts.next_load.open(&parts.api))
 }
 
 async fn restore_as(

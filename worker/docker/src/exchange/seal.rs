@@ -46,7 +46,7 @@ pub(crate) fn expect(parts: &Arc<Parts>, container: &ContainerName) {
         let draft = parts.snapshots.draft_of_container(&created.id?);
         prepared.placeholder = Some(prepare(&parts, &parent, &draft, &mut prepared).await.ok()?);
         drop(prepared);
-        // A local run may have no further step, and the Engine would log its unfinished load as an error.
+        // A new local run is often too short to make up for one more process of the Engine.
         if parts.supervisors.duty()?.findings.is_none() {
             parts.next_load.open(&parts.api);
         }
@@ -226,9 +226,11 @@ impl Seal<'_> {
         if matches!(state.status, Some(REMOVING | DEAD)) {
             return Err(gone());
         }
-        // Both take longer with more files, because the kernel frees the container's inodes.
+        // Stopping the container and measuring its layer each take longer with more files, so do both at once.
         let (stopped, bytes) = tokio::join!(Box::pin(lifecycle::stop_idle(parts, container)), self.size_of(draft));
         stopped?;
+        // The viewer may have failed, and eviction needs the size.
+        let bytes = if bytes.is_some() { bytes } else { self.size_of(draft).await };
         let way = match self.form {
             SnapshotForm::Fastest => {
                 Box::pin(sync(parts)).await?;

@@ -18,6 +18,9 @@ use crate::api::Api;
 /// process.
 const OPEN_FOR: Duration = Duration::from_mins(5);
 
+/// How long a stopping worker waits for the end of such a request.
+const END_WITHIN: Duration = Duration::from_secs(1);
+
 /// The newest minor API version for which loads are opened in advance. It belongs to Engine 20.10, on which the gain
 /// was measured.
 const API_MINOR_MAX: usize = 41;
@@ -49,6 +52,13 @@ impl NextLoad {
         self.take().await.unwrap_or_else(|| Request::open(api.clone()))
     }
 
+    /// Finishes the request that was opened in advance, if there is one.
+    pub(crate) async fn end(&self) {
+        if let Some(request) = self.take().await {
+            let _ = timeout(END_WITHIN, finish_unused(request)).await;
+        }
+    }
+
     /// Takes the request that was opened in advance, unless it has expired or the Engine has ended it.
     async fn take(&self) -> Option<Request> {
         let Waiting { wanted, task } = self.0.lock().take()?;
@@ -62,10 +72,14 @@ async fn wait(mut request: Request, wanted: CancellationToken) -> Option<Request
     if timeout(OPEN_FOR, wanted.cancelled()).await.is_ok() {
         return Some(request);
     }
-    // Finish with an archive that has no images. The Engine would log a truncated archive as an error.
+    wanted.run_until_cancelled(finish_unused(request)).await;
+    None
+}
+
+/// Finishes a request with an archive that has no images. The Engine would log a truncated archive as an error.
+async fn finish_unused(request: Request) {
     request.archive.finish(&json!([])).await;
-    if let Some(Ok(Err(error))) = wanted.run_until_cancelled(request.answer).await {
+    if let Ok(Err(error)) = request.answer.await {
         tracing::debug!(%error, "an unused load ended with an error");
     }
-    None
 }

@@ -167,16 +167,18 @@ struct Tree {
 
 /// Measures the container's files, and fails if the Engine's disk is known to be too full for a flattened copy.
 async fn check_room(api: &Api, container: &str, image: &ImageInspect, free: Option<u64>) -> Result<Tree, EngineError> {
-    let options = InspectContainerOptionsBuilder::new().size(true).build();
+    // The Engine would count an exchanged layer with the size of its placeholder.
+    let is_ordinary = exchanged::base_of(image.config.as_ref()).is_none();
+    let options = InspectContainerOptionsBuilder::new().size(is_ordinary).build();
     let call = api.client().inspect_container(container, Some(options));
     // Use a long timeout, because the Engine visits every file to compute the container's size.
     let inspected = api.limited("size", time_limit::AT_LEAST, call).await;
     let inspected = inspected.map_err(|error| errors::gone(error, container))?;
     let free = free_bytes(layer_of(&inspected)).await.or(free);
-    let bytes = match exchanged::base_of(image.config.as_ref()) {
-        // The Engine counts an exchanged layer with the size of its placeholder.
-        Some(_) => Some(exported_bytes(api, container, free.unwrap_or(u64::MAX)).await?),
-        None => inspected.size_root_fs.and_then(|size| u64::try_from(size).ok()),
+    let bytes = if is_ordinary {
+        inspected.size_root_fs.and_then(|size| u64::try_from(size).ok())
+    } else {
+        Some(exported_bytes(api, container, free.unwrap_or(u64::MAX)).await?)
     };
     if let Some((size, free)) = bytes.zip(free)
         && free < size + size / OVERHEAD_DIVISOR
