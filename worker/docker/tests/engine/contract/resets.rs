@@ -149,6 +149,7 @@ async fn on_docker_a_container_is_given_up_when_earlier_rows_make_each_reset_slo
 async fn on_docker_a_viewer_starts_when_it_is_wanted_and_again_when_it_has_ended() {
     let mut bench = supervised().await;
     bench.duty.uses_viewer = true;
+    bench.duty.exchanges = false; // so the viewer must not be able to write
     let docker = behind().await;
     let viewer = format!("longshore.{}.view", bench.duty.worker);
     let spec = bench.spec("true");
