@@ -9,7 +9,7 @@ use longshore_protocol::RunId;
 use longshore_wire::runs::SubmitRequest;
 use reqwest::{RequestBuilder, StatusCode};
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::io::AsyncWriteExt as _;
 
 use crate::fleet::Fleet;
@@ -27,12 +27,20 @@ impl Fleet {
         self.submit_as(RunId::new(), pipeline).await
     }
 
-    /// Submits a pipeline under this id.
+    /// Submits a pipeline under this id. Like a real client, retries while the coordinator is paused for a full disk.
     pub async fn submit_as(&self, run: RunId, pipeline: &str) -> Run<'_> {
         let plan = longshore_pipeline::parse("test.yaml", pipeline)
             .unwrap_or_else(|diagnostics| panic!("{diagnostics}\n{diagnostics:?}"));
         let request = SubmitRequest { run: Some(run), pipeline: plan };
-        self.post(request.path(), &json!(request)).await;
+        let is_taken = || async {
+            let response = self.http.post(self.url(request.path())).json(&request).send().await;
+            let response = response.expect("the coordinator answers");
+            let status = response.status();
+            let text = response.text().await.expect("a body");
+            assert!(status.is_success() || text.contains("disk_full"), "{status}: {text}");
+            status.is_success()
+        };
+        assert!(poll(LOOK_EVERY, is_taken).await, "the coordinator's disk stays full");
         self.remember(run);
         Run::new(self, run)
     }
