@@ -87,6 +87,8 @@ def test_a_full_coordinator_says_so_and_goes_on_when_it_has_room(user, disk):
     user.ok("submit", user.file({"run": "seq 1000"}))
     disk.fill("bytes")
     until("runs are refused", lambda: "disk is full" in user.api("POST", "/v1/runs", ADMIN, json={}).text)
+    refused = user.api("POST", "/v1/runs", ADMIN, json={})
+    assert refused.status_code == refused.json()["status"] == 503
     user.worker(ADMIN, "--slots", "1")
     until("gc works", lambda: user.call("gc")[0] == 0)
     assert "longshore_leader 0" in user.api("GET", "/metrics", ADMIN).text

@@ -73,6 +73,14 @@ impl ApiError {
 
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
+        let status = self.status();
+        self.respond_with(status)
+    }
+}
+
+impl ApiError {
+    /// The response for this error, with `status` in both the status line and the problem document.
+    pub(crate) fn respond_with(self, status: StatusCode) -> Response {
         if let Self::Service(ServiceError::Internal(message)) = &self {
             tracing::error!(message, "a request failed");
         }
@@ -86,7 +94,6 @@ impl IntoResponse for ApiError {
                 Vec::new()
             },
         };
-        let status = self.status();
         let problem = Problem {
             kind: "about:blank".to_owned(),
             title: status.canonical_reason().unwrap_or_default().to_owned(),

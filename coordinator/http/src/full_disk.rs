@@ -6,7 +6,7 @@ use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::middleware::{Next, from_fn_with_state};
-use axum::response::{IntoResponse as _, Response};
+use axum::response::Response;
 use longshore_driver::full_disk::{FullDisk, PAUSED};
 use longshore_service::ServiceError;
 
@@ -19,8 +19,7 @@ async fn refuse_while_paused(State(disk): State<Arc<FullDisk>>, request: Request
     // Match `/runs` as a suffix, because runs are submitted under several versions of the API.
     let adds_data = path.ends_with("/runs") || path.starts_with("/v1/blobs/") || path == "/v1/pipelines";
     if adds_data && !request.method().is_safe() && *disk.paused().borrow() {
-        return (StatusCode::SERVICE_UNAVAILABLE, ApiError::from(ServiceError::DiskFull(PAUSED.to_owned())))
-            .into_response();
+        return ApiError::from(ServiceError::DiskFull(PAUSED.to_owned())).respond_with(StatusCode::SERVICE_UNAVAILABLE);
     }
     next.run(request).await
 }
