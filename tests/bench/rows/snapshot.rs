@@ -20,7 +20,9 @@ const ONE_FILE: Figure = Figure {
     unit: "ms",
     baseline: "`docker commit`, followed by `docker run`",
     goal: Goal::Shown,
-    limit: Some("The worker counts the parent's files, and waits until those of its last second are on the disk"),
+    limit: Some(
+        "The worker lists and measures the parent's files, and the kernel frees their inodes when the container ends",
+    ),
 };
 const PACKAGES: Figure = Figure { goal: Goal::RatioAtMost(0.15), ..ONE_FILE };
 const MANY_FILES: Figure = Figure { goal: Goal::RatioAtMost(0.05), ..ONE_FILE };
