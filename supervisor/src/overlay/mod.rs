@@ -38,7 +38,7 @@ pub use self::diff::Difference;
 pub use self::exchange::{Exchange, PlaceholderLayer};
 pub use self::mount::{Overlay, sees_trusted_attributes};
 pub use self::record::{LayerIds, Located};
-pub use self::store::{LayerFormat, LayerStore};
+pub use self::store::{LayerFormat, LayerStore, PendingSurvey};
 pub use self::survey::{Listing, Survey};
 pub use self::unfit::{Obstacle, Unfit};
 

@@ -4,6 +4,7 @@
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::net::Shutdown;
+use std::os::fd::AsRawFd as _;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
@@ -32,6 +33,7 @@ pub enum LayerFormat {
 #[derive(Serialize, Deserialize)]
 enum Call {
     Swap(Exchange),
+    /// The first answer says that the directory is open, and the second is the result.
     Survey(PathBuf),
     List(PathBuf),
     Sync(PathBuf),
@@ -62,9 +64,10 @@ impl LayerStore {
         self.call(&Call::Swap(exchange))
     }
 
-    /// Runs [`Survey::of`].
-    pub fn survey(self, layer: PathBuf) -> io::Result<Survey> {
-        self.call(&Call::Survey(layer))
+    /// Starts [`Survey::of`]. The directory may be swapped as soon as this returns.
+    pub fn survey(mut self, layer: PathBuf) -> io::Result<PendingSurvey> {
+        self.0.send(&Call::Survey(layer))?;
+        self.answer().map(|()| PendingSurvey(self))
     }
 
     /// Runs [`Listing::of`].
@@ -124,12 +127,23 @@ impl LayerStore {
     }
 }
 
+/// A survey that is running in the background.
+#[derive(Debug)]
+pub struct PendingSurvey(LayerStore);
+
+impl PendingSurvey {
+    /// Blocks until the survey has ended.
+    pub fn wait(mut self) -> io::Result<Survey> {
+        self.0.answer()
+    }
+}
+
 /// Answers one call.
 pub(super) fn serve(mut worker: Connection) -> io::Result<()> {
     let worker = &mut worker;
     match worker.receive()? {
         Call::Swap(exchange) => reply(worker, exchange.swap()),
-        Call::Survey(layer) => reply(worker, Survey::of(&layer)),
+        Call::Survey(layer) => survey(worker, &layer),
         Call::List(layer) => reply(worker, Listing::of(&layer)),
         Call::Sync(directory) => reply(worker, sync(&directory)),
         Call::Locate(home, diff_ids) => reply(worker, record::locate(&home, &diff_ids)),
@@ -152,6 +166,14 @@ pub(super) fn serve(mut worker: Connection) -> io::Result<()> {
 
 fn reply(worker: &mut Connection, answer: io::Result<impl Serialize>) -> io::Result<()> {
     worker.send(&answer.map_err(|error| error.to_string()))
+}
+
+fn survey(worker: &mut Connection, layer: &Path) -> io::Result<()> {
+    let survey = File::open(layer).and_then(|directory| {
+        reply(worker, Ok(()))?;
+        Survey::of(Path::new(&format!("/proc/self/fd/{}", directory.as_raw_fd())))
+    });
+    reply(worker, survey)
 }
 
 fn sync(directory: &Path) -> io::Result<()> {
@@ -191,5 +213,26 @@ impl Read for ChunkReader {
         self.store.0.0.read_exact(&mut buffer[..count])?;
         self.left -= count;
         Ok(count)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn a_survey_follows_its_directory() {
+        let home = tempfile::tempdir().unwrap();
+        let upper = home.path().join("upper");
+        for directory in (0..500).map(|number| upper.join(number.to_string())) {
+            fs::create_dir_all(&directory).unwrap();
+            fs::write(directory.join("file"), "abc").unwrap();
+        }
+        let survey = LayerStore::own().unwrap().survey(upper.clone()).unwrap();
+        fs::rename(&upper, home.path().join("layer")).unwrap();
+        assert_eq!(survey.wait().unwrap().contents.bytes, 1500);
+        assert!(LayerStore::own().unwrap().survey(upper).is_err());
     }
 }

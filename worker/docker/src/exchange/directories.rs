@@ -40,7 +40,7 @@ impl Directory {
 
     async fn survey(&self, parts: &Parts) -> Result<Survey, EngineError> {
         let layer = self.located.directory.clone();
-        parts.supervisors.in_layers(&self.home, |store| store.survey(layer)).await
+        parts.supervisors.in_layers(&self.home, |store| store.survey(layer)?.wait()).await
     }
 }
 

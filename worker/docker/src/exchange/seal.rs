@@ -15,7 +15,8 @@ use bollard::models::ContainerStateStatusEnum::{DEAD, REMOVING};
 use bollard::models::{ContainerSummary, ImageInspect};
 use longshore_engine::{Committed, ContainerName, EngineError, SnapshotForm, SnapshotWay};
 use longshore_protocol::SnapshotId;
-use longshore_supervisor::overlay::PlaceholderLayer;
+use longshore_protocol::process::blocking;
+use longshore_supervisor::overlay::{PendingSurvey, PlaceholderLayer};
 use longshore_supervisor::wire::MARKER;
 
 use super::placeholder::{self, Subject};
@@ -121,16 +122,16 @@ pub(crate) async fn seal(
     let form = if is_replacing { SnapshotForm::Ordinary } else { form };
     let mut seal = Seal { parts, container, subject: &subject, prepared: &mut prepared, snapshot, form, scratch };
     if seal.prepared.placeholder.is_none() && Box::pin(seal.is_filled()).await? {
-        return Box::pin(seal.finish()).await;
+        return Box::pin(seal.finish(None)).await;
     }
     snapshots::check_idle(&parts.supervisors, container, &subject.inspected).await?;
     if let Some(way) = Box::pin(seal.why_commit()).await? {
         return Box::pin(seal.commit(way)).await;
     }
     match Box::pin(seal.swap()).await {
-        Ok(()) => Box::pin(seal.finish()).await,
+        Ok(survey) => Box::pin(seal.finish(Some(survey))).await,
         Err(error @ (EngineError::Unreachable { .. } | EngineError::ReservedNames { .. })) => Err(error),
-        Err(_) if Box::pin(seal.is_filled()).await? => Box::pin(seal.finish()).await,
+        Err(_) if Box::pin(seal.is_filled()).await? => Box::pin(seal.finish(None)).await,
         Err(error) => {
             tracing::info!(%container, %error, "cannot exchange a container's layer, and commits it");
             // Without its placeholder, a swap that got no answer cannot happen during the commit.
@@ -198,13 +199,16 @@ impl Seal<'_> {
         }
     }
 
-    /// Moves the container's files into its placeholder.
-    async fn swap(&mut self) -> Result<(), EngineError> {
+    /// Moves the container's files into its placeholder. Measuring many files takes longer than the rest of an
+    /// exchange, so the survey starts first and continues in the background.
+    async fn swap(&mut self) -> Result<PendingSurvey, EngineError> {
         let Self { parts, container, .. } = *self;
         let layer = prepare(parts, &self.subject.parent, &self.subject.draft, self.prepared).await?;
         let exchange = self.subject.exchange(parts, layer).await?;
         let overlay = &exchange.overlay;
         let upper = overlay.upper().to_owned();
+        let surveyed = upper.clone();
+        let survey = parts.supervisors.in_layers(overlay.home(), |store| store.survey(surveyed)).await?;
         let clean = async {
             let listing = parts.supervisors.in_layers(overlay.home(), |store| store.list(upper)).await?;
             parts.supervisors.clean_listed(container, listing.sockets).await?;
@@ -213,11 +217,11 @@ impl Seal<'_> {
         };
         let (cleaned, synced) = tokio::join!(clean, placeholder::sync(parts, overlay.home()));
         cleaned.and(synced)?;
-        placeholder::fill(parts, exchange).await
+        placeholder::fill(parts, exchange).await.map(|()| survey)
     }
 
     /// Ends the container, and publishes the filled placeholder.
-    async fn finish(&mut self) -> Result<Committed, EngineError> {
+    async fn finish(&mut self, survey: Option<PendingSurvey>) -> Result<Committed, EngineError> {
         let Self { parts, container, snapshot, .. } = *self;
         let draft = &self.subject.draft;
         let gone = || EngineError::Gone { name: container.to_string() };
@@ -226,11 +230,7 @@ impl Seal<'_> {
         if matches!(state.status, Some(REMOVING | DEAD)) {
             return Err(gone());
         }
-        // Stopping the container and measuring its layer each take longer with more files, so do both at once.
-        let (stopped, bytes) = tokio::join!(Box::pin(lifecycle::stop_idle(parts, container)), self.size_of(draft));
-        stopped?;
-        // The viewer may have failed, and eviction needs the size.
-        let bytes = if bytes.is_some() { bytes } else { self.size_of(draft).await };
+        Box::pin(lifecycle::stop_idle(parts, container)).await?;
         let way = match self.form {
             SnapshotForm::Fastest => {
                 Box::pin(sync(parts)).await?;
@@ -242,6 +242,10 @@ impl Seal<'_> {
                 Box::pin(ordinary::copy(parts, &image, snapshot, self.scratch)).await?;
                 SnapshotWay::Ordinary
             }
+        };
+        let bytes = match blocking(|| survey?.wait().ok()).await {
+            Some(survey) => Some(survey.stored_bytes),
+            None => self.size_of(draft).await,
         };
         // Removing a name makes the Engine sync its list of names. After a failure, the name goes with the container.
         if parts.snapshots.remove_image(draft).await.is_ok() {
