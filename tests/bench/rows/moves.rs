@@ -36,7 +36,15 @@ const SMALL: Figure = Figure {
     ..LARGE
 };
 
-const PACKAGES: Figure = Figure { goal: Goal::RatioAtMost(0.2), ..LARGE };
+const PACKAGES: Figure = Figure {
+    goal: Goal::RatioAtMost(0.2),
+    limit: Some(
+        "Sender, coordinator and receiver share two CPU cores, and need about 3 s of CPU time, nearly half of it for \
+         zstd. The receiver starts only when the sender has finished. On the containerd store, the baseline has \
+         compressed its layer before the timing starts",
+    ),
+    ..LARGE
+};
 
 /// The layer that is moved.
 pub(crate) trait Layer {

@@ -8,7 +8,7 @@ use std::io::{self, Read as _, Write as _};
 use bytes::Bytes;
 use flate2::write::DeflateEncoder;
 use flate2::{Compression, Crc};
-use futures_util::future::join_all;
+use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
 use longshore_engine::layers::{Digest, LayerFormat, LayerReader};
 use longshore_engine::scratch::CHUNK_BYTES;
@@ -81,29 +81,25 @@ pub(super) fn pack(
     (compress(input, source, output), stream::try_unfold(pieces, next).boxed())
 }
 
-async fn compress(mut input: Input, source: Source<'_>, mut output: Output) -> Result<PackedLayer, TransferError> {
+async fn compress(input: Input, source: Source<'_>, mut output: Output) -> Result<PackedLayer, TransferError> {
     let encode = if input.is_tar { blocks } else { zstd_frame };
-    let mut plain = Vec::<Vec<u8>>::new();
-    let mut packed = Vec::from_iter(input.is_tar.then(|| HEADER.to_vec()));
-    loop {
-        // Three stages run concurrently. Each works on what the previous stage produced in the last round.
-        let reading = blocking(move || input.read());
-        let packing = join_all(plain.into_iter().map(|chunk| blocking(move || encode(&chunk))));
-        let read;
-        (read, packed, output) = tokio::join!(reading, packing, output.send(packed));
-        (input, plain) = read.map_err(|error| source.damaged(error))?;
-        if plain.is_empty() {
-            break;
-        }
+    if input.is_tar {
+        output = output.send(HEADER.to_vec()).await;
     }
+    let (chunks, mut unread) = mpsc::channel(CHUNKS);
+    let plain = stream::poll_fn(|context| unread.poll_recv(context));
+    let packed = plain.map(|chunk: Vec<u8>| blocking(move || encode(&chunk))).buffered(CHUNKS);
+    let (input, mut output) = tokio::join!(input.read_all(chunks), packed.fold(output, Output::send).boxed());
+    let input = input.map_err(|error| source.damaged(error))?;
     let diff_id = if let Source::Dump(origin) = source { origin.clone() } else { Digest::finish(input.sha256) };
     if matches!(source, Source::Tar(expected) if diff_id != *expected) {
         return Err(source.damaged(format!("its bytes have the digest {diff_id}")));
     }
     if input.is_tar {
-        packed.push([&LAST_BLOCK[..], &input.crc.sum().to_le_bytes(), &input.bytes.to_le_bytes()[..4]].concat());
+        let trailer = [&LAST_BLOCK[..], &input.crc.sum().to_le_bytes(), &input.bytes.to_le_bytes()[..4]].concat();
+        output = output.send(trailer).await;
     }
-    let Output { out, is_tar, sha256, blake3, bytes: size } = output.send(packed).await;
+    let Output { out, is_tar, sha256, blake3, bytes: size } = output;
     let _ = out.send(None).await;
     let blob = Descriptor {
         media_type: if is_tar { LAYER_TYPE } else { DUMP_TYPE }.to_owned(),
@@ -124,22 +120,27 @@ struct Input {
 }
 
 impl Input {
-    /// Reads and hashes the next chunks. The list is empty at the end of the archive.
-    fn read(mut self) -> io::Result<(Self, Vec<Vec<u8>>)> {
-        let mut chunks = Vec::new();
-        while chunks.len() < CHUNKS {
-            let mut chunk = Vec::with_capacity(CHUNK_BYTES);
-            if self.archive.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut chunk)? == 0 {
-                break;
+    async fn read_all(mut self, chunks: mpsc::Sender<Vec<u8>>) -> io::Result<Self> {
+        loop {
+            let chunk;
+            (self, chunk) = blocking(move || self.read()).await?;
+            if chunk.is_empty() {
+                return Ok(self);
             }
-            if self.is_tar {
-                self.sha256.update(&chunk);
-                self.crc.update(&chunk);
-            }
-            self.bytes += chunk.len() as u64;
-            chunks.push(chunk);
+            chunks.send(chunk).await.map_err(io::Error::other)?;
         }
-        Ok((self, chunks))
+    }
+
+    /// Reads and hashes the next chunk, which is empty at the end of the archive.
+    fn read(mut self) -> io::Result<(Self, Vec<u8>)> {
+        let mut chunk = Vec::with_capacity(CHUNK_BYTES);
+        self.archive.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut chunk)?;
+        if self.is_tar {
+            self.sha256.update(&chunk);
+            self.crc.update(&chunk);
+        }
+        self.bytes += chunk.len() as u64;
+        Ok((self, chunk))
     }
 }
 
@@ -155,12 +156,10 @@ struct Output {
 }
 
 impl Output {
-    async fn send(mut self, chunks: Vec<Vec<u8>>) -> Self {
-        for chunk in chunks.into_iter().map(Bytes::from) {
-            let _ = self.out.send(Some(chunk.clone())).await;
-            self = blocking(move || self.hash(&chunk)).await;
-        }
-        self
+    async fn send(self, chunk: Vec<u8>) -> Self {
+        let chunk = Bytes::from(chunk);
+        let _ = self.out.send(Some(chunk.clone())).await;
+        blocking(move || self.hash(&chunk)).await
     }
 
     fn hash(mut self, chunk: &[u8]) -> Self {
