@@ -12,6 +12,7 @@
 #   base-image.sh rabbitmq TAG, registry TAG, prometheus TAG
 #                                   this machine's, set up like the public images
 #   base-image.sh tools TAG         this machine's pip, npm, cargo, apt, git, curl and sudo
+#   base-image.sh clients TAG       tools, with this machine's Maven, aiohttp, ssh and psql, and a Go program
 #   base-image.sh sandbox TAG       this machine's programs, as examples/sandboxes/Dockerfile has them
 #   base-image.sh no-grafana TAG    a placeholder that passes Grafana's health check
 #   base-image.sh git TAG           this machine's glibc, git and ssh
@@ -158,6 +159,7 @@ case ${1:-} in
         host_image docker "${2:-docker:dind}" 'VOLUME /var/lib/docker' 'ENTRYPOINT ["entrypoint"]' 'CMD ["dockerd"]'
         ;;
     tools) host_image tools "${2:?a tag}" ;;
+    clients) host_image clients "${2:?a tag}" ;;
     sandbox) host_image sandbox "${2:?a tag}" 'USER user' 'WORKDIR /home/user' ;;
     rabbitmq) host_image rabbitmq "${2:?a tag}" 'USER rabbitmq' 'ENTRYPOINT ["entrypoint"]' ;;
     registry) host_image registry "${2:?a tag}" 'ENTRYPOINT ["entrypoint"]' ;;

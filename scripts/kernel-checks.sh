@@ -66,6 +66,7 @@ only_the_control_is_denied() {
 start_units() {
     head -c 32 /dev/urandom | install -o longshore -m 400 /dev/stdin /etc/longshore/secrets.key
     sed -i 's/^#\(LONGSHORE_SECRETS_KEY=\)/\1/' /etc/longshore/coordinator.env
+    echo LONGSHORE_NETWORK_ALLOW=guest:7420 >>/etc/longshore/worker.env
     systemctl enable --now "${units[@]}"
     await 300 "the coordinator" longshore health
     await 300 "the worker" longshore health 127.0.0.1:7421
@@ -80,7 +81,7 @@ worker_drains() {
     await 120 "the drain" prints 'stopping when the running' units_log
     # Do not use `docker exec`. A supervisor that exits kills every process in its container, and AppArmor would deny
     # that signal to runc.
-    container=$(docker ps --format '{{.Names}}' | grep -vF .net.)
+    container=$(docker ps --format '{{.Names}}' | grep -vF -e .net. -e .route)
     touch "/proc/$(docker inspect --format '{{.State.Pid}}' "$container")/root/go"
     waiting_step_passed_at_once
 }
@@ -125,7 +126,7 @@ systemctl stop rabbitmq-server
 useradd --create-home --groups docker dev
 chown -R dev "$dir"
 check "user: longshore run" user_runs_a_file
-"${as_user[@]}" longshore up >"$dir/up.log" 2>&1 &
+"${as_user[@]}" longshore up --network-allow guest:7420 >"$dir/up.log" 2>&1 &
 up=$!
 check "user: longshore up starts" await 300 "longshore up" longshore health
 "${as_user[@]}" "$checkout/scripts/kernel-pipelines.sh" "$dir" user

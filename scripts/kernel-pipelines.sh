@@ -115,6 +115,13 @@ service() {
     [ "$(value none limit) $(value bridge limit)" = "$((48 * mib)) $((48 * mib))" ]
 }
 
+network() {
+    submit network
+    ends_with 0
+    [ "$(field allow '.attempts[0].observed | .reached + .refused | join(" ")')" = 'guest:7420 guest:7421' ]
+    [ "$(containers allow none)" = 1 ]
+}
+
 secret() {
     echo open-sesame | longshore secret set WORD
     echo skeleton-key | longshore secret set KEY
@@ -139,5 +146,6 @@ check "$who: a kill for memory is that step's outcome alone" memory_kill
 check "$who: new and reused containers have the same limits" limits
 check "$who: peak memory is that of one whole command, without the page cache" peak_memory
 check "$who: a service" service
+check "$who: an allow list without the proxy" network
 check "$who: a secret" secret
 check "$who: a cancel" cancel

@@ -80,7 +80,7 @@ have xz             | xz-utils
 have bzip2          | bzip2
 have curl           | curl
 END
-    if [[ $1 =~ ^(test|chaos|fleet|forge|charts|dashboards|compose)$ ]]; then echo 'have_postgres       | postgresql'; fi
+    if [[ $1 =~ ^(test|chaos|fleet|security|forge|charts|dashboards|compose)$ ]]; then echo 'have_postgres       | postgresql'; fi
     if [[ $1 =~ ^(test|fleet|bench|hosts|compose)$ ]]; then echo 'have docker-registry| docker-registry'; fi
     if [[ $1 =~ ^(test|chaos|fleet|bench|web|security|sandboxes|forge|scores|hosts|charts|dashboards)$ ]]; then echo 'python_venv         | python3-venv'; fi
     if [[ $1 =~ ^(bench|web|forge)$ ]]; then echo 'have chromium       | chromium fonts-dejavu-core'; fi
@@ -89,7 +89,7 @@ END
     if [[ $1 =~ ^(test|chaos|bench|web|security|sandboxes|forge|scores|hosts)$ ]]; then echo 'have git            | git'; fi
     if [[ $1 =~ ^(charts|dashboards|compose)$ ]]; then echo 'have prometheus     | prometheus'; fi
     if [ "$1" = forge ]; then echo 'have git-lfs        | git-lfs'; fi
-    if [[ $1 =~ ^(forge|compose)$ ]]; then echo 'have ssh            | openssh-client'; fi
+    if [[ $1 =~ ^(security|forge|compose)$ ]]; then echo 'have ssh            | openssh-client'; fi
     if [ "$1" = hosts ]; then printf '%s\n' 'have faketime | faketime' 'have node | nodejs'; fi
     if [ "$1" = packages ]; then echo 'have systemd-analyze| systemd'; fi
     if [ "$1" = web ]; then printf '%s\n' 'have mvn | maven' 'have javac | default-jdk-headless'; fi
@@ -102,6 +102,13 @@ END
     if [[ $1 =~ ^(chaos|bench|security|sandboxes|scores)$ ]]; then cat <<'END'
 have sudo           | sudo
 ls /usr/share/python-wheels/pip-* | python3-venv
+END
+    fi
+    if [ "$1" = security ]; then cat <<'END'
+ls /usr/share/maven | maven
+have go             | golang-go
+have dropbearkey    | dropbear-bin
+ls /usr/lib/python3/dist-packages/aiohttp | python3-aiohttp
 END
     fi
     if [ "$1" = bench ]; then cat <<'END'

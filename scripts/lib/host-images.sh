@@ -190,3 +190,29 @@ tools_rootfs() {
     touch "$to/var/lib/dpkg/status"
     sudo_for "$to" dev 1500 /tmp /bin/sh
 }
+
+clients_rootfs() {
+    local to=$1 java
+    tools_rootfs "$to"
+    java=$(dirname "$(dirname "$(realpath /usr/bin/java)")")
+    copy "$to" "$java"/{bin,conf,lib} /etc/{java-*,maven} /usr/share/{java,maven} /usr/bin/ssh /usr/lib/python3/dist-packages
+    script "$to" mvn <<<"JAVA_HOME=$java exec /usr/share/maven/bin/mvn \"\$@\""
+    install "$(printf '%s\n' /usr/lib/postgresql/*/bin/psql | sort -V | tail -n 1)" "$to/usr/bin/"
+    cat >"$to.go" <<'END'
+package main
+
+import (
+	"net/http"
+	"os"
+)
+
+func main() {
+	response, err := http.Get(os.Args[1])
+	if err != nil {
+		panic(err)
+	}
+	response.Write(os.Stdout)
+}
+END
+    CGO_ENABLED=0 go build -o "$to/usr/bin/go-get" "$to.go"
+}

@@ -1,8 +1,9 @@
 //! The supervisor: process 1 of a container. `docs/internals/decisions/supervisor.md` explains its design.
 //!
 //! Start reading at [`supervisor`], the event loop, which talks to the worker through [`link`]. [`prepare`] and
-//! [`provide`] set up a [`command`], [`watch`] checks its limits, and [`ring`] buffers its output. [`proxy`] gives the
-//! command restricted network access. [`unpack`] copies files in, [`extract`] copies files out, and [`clean`] prepares
+//! [`provide`] set up a [`command`], [`watch`] checks its limits, and [`ring`] buffers its output. [`proxy`] and
+//! [`open`] give the command restricted network access.
+//! [`unpack`] copies files in, [`extract`] copies files out, and [`clean`] prepares
 //! the container for the next command. A [`sandbox`] runs processes on request instead of one command.
 //!
 //! This program can also run as an ordinary process, to [`probe`] a service, or to pass the operator's CA certificates
@@ -22,6 +23,7 @@ mod incoming;
 mod key;
 mod link;
 mod mounts;
+mod open;
 mod pipes;
 mod prepare;
 mod probe;

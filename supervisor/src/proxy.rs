@@ -30,6 +30,11 @@ impl Proxy {
         Ok(Self { listener, worker, connections: Vec::new() })
     }
 
+    /// Also forwards a connection that the worker has made to a server in this container.
+    pub(crate) fn add(&mut self, relay: Relay) {
+        self.connections.push(relay);
+    }
+
     /// The proxy's sockets, each with the events to poll for.
     pub(crate) fn interest(&self) -> impl Iterator<Item = (BorrowedFd<'_>, PollFlags)> {
         let has_room = self.connections.len() < CONNECTIONS_MAX;

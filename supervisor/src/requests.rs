@@ -14,6 +14,7 @@ use crate::directory::Owner;
 use crate::extract;
 use crate::incoming::Incoming;
 use crate::link::Lost;
+use crate::open;
 use crate::supervisor::{End, Supervisor};
 use crate::unpack;
 use crate::users;
@@ -97,6 +98,14 @@ impl Supervisor {
             }
             // Ignore the remaining frames of a tar whose unpacking has failed.
             ToSupervisor::InjectData(_) | ToSupervisor::InjectEnd => {}
+            // The worker notices an error, because it gets no response.
+            ToSupervisor::Open(request) => {
+                if let Ok(Some(relay)) = open::answer(&self.link, &request)
+                    && let Some(proxy) = self.command.as_mut().and_then(|command| command.proxy.as_mut())
+                {
+                    proxy.add(relay);
+                }
+            }
             // Ignore a request to extract files while a command is running. An extraction blocks, which would keep the
             // loop from ending the command in time.
             ToSupervisor::Extract(_) if self.is_busy() => {}

@@ -222,6 +222,7 @@ impl Supervisor {
             provides: true,
             guards: true,
             sandboxes: true,
+            opens: true,
         }
     }
 

@@ -6,8 +6,10 @@ A test's docstring is its line of the table: the claim, ` | `, and what is tried
 import os
 import subprocess
 
+import packages
 import pytest
 from harness import ENGINE, ROOT, Longshore
+from network import World
 
 
 @pytest.fixture
@@ -20,9 +22,42 @@ def longshore(tmp_path):
 @pytest.fixture(scope="session")
 def tools():
     """An image with Python, the programs that fetch packages, and sudo."""
-    tag = "longshore-test/tools:latest"
-    subprocess.run([ROOT / "scripts/base-image.sh", "tools", tag], env=os.environ | {"DOCKER_HOST": ENGINE}, check=True)
+    return image("tools")
+
+
+@pytest.fixture(scope="session")
+def clients():
+    """Like `tools`, with programs that ignore the proxy variables."""
+    return image("clients")
+
+
+def image(kind):
+    tag = f"longshore-test/{kind}:latest"
+    subprocess.run([ROOT / "scripts/base-image.sh", kind, tag], env=os.environ | {"DOCKER_HOST": ENGINE}, check=True)
     return tag
+
+
+@pytest.fixture(scope="session")
+def world(tmp_path_factory):
+    own = World(tmp_path_factory.mktemp("world"))
+    yield own
+    for process in own.processes:
+        process.communicate()
+
+
+@pytest.fixture
+def run(longshore, world, tools):
+    longshore.prefix = world.enter
+    (world.folder / "requests").write_text("")
+    (world.folder / "lookups").write_text("")
+    packages.put(longshore.home / "ca/ca.pem", (world.folder / "ca.pem").read_text())
+    sources = [{"path": "ca", "target": "/ca"}]
+
+    def run(script, network, *flags, more=(), **keys):
+        step = {"image": tools, "run": script, "network": network, "sources": sources} | keys
+        return longshore.run(step, *more, flags=flags)
+
+    return run
 
 
 TABLE = []

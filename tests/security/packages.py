@@ -27,7 +27,7 @@ def tgz(files):
 
 def publish(files):
     put(files / "hello", "hello from the world\n")
-    for one in (pip, npm, cargo, apt, git):
+    for one in (pip, npm, cargo, apt, git, maven):
         one(files)
 
 
@@ -68,3 +68,10 @@ def git(files):
     put(files / "git/file", "git has fetched\n")
     for words in ["init -q", "add file", "-c user.name=n -c user.email=n@a.test commit -qm m", "update-server-info"]:
         subprocess.run(["git", *words.split()], cwd=files / "git", check=True)
+
+
+def maven(files):
+    """A parent POM, which Maven fetches without needing any plugin."""
+    about = "<groupId>test</groupId><artifactId>tiny</artifactId><version>1</version><packaging>pom</packaging>"
+    words = "<properties><words>maven has fetched</words></properties>"
+    put(files / "maven/test/tiny/1/tiny-1.pom", f"<project><modelVersion>4.0.0</modelVersion>{about}{words}</project>")

@@ -1,23 +1,11 @@
-"""`network: internet` and `allow`. Longshore runs in a network namespace whose only link leads to that of `world.py`.
-Neither has a default route, so their addresses mean nothing outside."""
+"""`network: internet` and `allow`, for programs that obey the proxy variables."""
 
 import json
 import subprocess
-import sys
-from pathlib import Path
 
-import packages
 import pytest
-from harness import AS_ROOT, certificate
+from network import GET, PRIVATE, PUBLIC
 
-HOST, PUBLIC, PRIVATE = "11.0.0.1", "11.0.0.2", "10.9.0.2"
-NAMES = f"""
-127.0.0.1 localhost loop.test
-{HOST} host.test
-{PUBLIC} packages.test other.test a.cdn.test
-{PRIVATE} mirror.test
-"""
-GET = "curl -sSL --cacert /ca/ca.pem "
 FETCHES = {
     "pip": "pip install -q --cert /ca/ca.pem -i https://packages.test/simple tiny && python -m tiny",
     "npm": "cd /tmp; npm i --no-audit --no-update-notifier --cafile /ca/ca.pem"
@@ -28,56 +16,6 @@ FETCHES = {
     "git": "git -c http.sslCAInfo=/ca/ca.pem clone -q https://packages.test/git/.git r && cat r/file",
     "curl": GET + "https://a.cdn.test/hello | sed 's/hello.*/curl has fetched/'",
 }
-
-
-class World:
-    def __init__(self, folder):
-        self.folder = folder
-        packages.publish(folder / "files")
-        certificate(folder, "world", "DNS:packages.test,DNS:other.test,DNS:a.cdn.test,DNS:behind.test")
-        (folder / "hosts").write_text(NAMES)
-        # Each namespace exists until the standard input of its process is closed.
-        world = f"ip link set lo up; echo $$; exec {sys.executable} {Path(__file__).with_name('world.py')} {folder}"
-        self.processes = [self.start(world), self.start("ip link set lo up; echo $$; exec cat")]
-        far, near = (process.stdout.readline().strip() for process in self.processes)
-        assert self.processes[0].stdout.readline() == "ready\n"
-        link = f"ip link add near netns {near} type veth peer name far netns {far}"
-        for pid, end, addresses in [(near, "near", [HOST, "10.9.0.1"]), (far, "far", [PUBLIC, PRIVATE])]:
-            for words in [f"link set {end} up", *(f"address add {address}/24 dev {end}" for address in addresses)]:
-                link += f"; nsenter -t {pid} -n ip {words}"
-        subprocess.run([*AS_ROOT, "sh", "-ec", link], check=True)
-        names = f'mount --bind {folder}/hosts /etc/hosts; exec "$@"'
-        self.enter = [*AS_ROOT, "nsenter", "-t", near, "-n", "unshare", "--mount", "sh", "-ec", names, "-"]
-
-    @staticmethod
-    def start(script):
-        command = [*AS_ROOT, "unshare", "--net", "sh", "-ec", script]
-        return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-
-    def requests(self):
-        return (self.folder / "requests").read_text()
-
-
-@pytest.fixture(scope="module")
-def world(tmp_path_factory):
-    own = World(tmp_path_factory.mktemp("world"))
-    yield own
-    for process in own.processes:
-        process.communicate()
-
-
-@pytest.fixture
-def run(longshore, world, tools):
-    longshore.prefix = world.enter
-    (world.folder / "requests").write_text("")
-    packages.put(longshore.home / "ca/ca.pem", (world.folder / "ca.pem").read_text())
-    sources = [{"path": "ca", "target": "/ca"}]
-
-    def run(script, network, *flags, more=(), **keys):
-        step = {"image": tools, "run": script, "network": network, "sources": sources} | keys
-        return longshore.run(step, *more, flags=flags)
-
-    return run
 
 
 @pytest.mark.parametrize("tool", FETCHES)
@@ -145,8 +83,8 @@ def test_the_operator_lists_a_mirror_and_excludes_a_range(run):
 
 
 @pytest.mark.short
-def test_there_is_no_way_beside_the_proxy(run, world):
-    """The proxy is the only way out | without it; and its port and socket in the next step of the same container"""
+def test_there_is_no_way_beside_the_worker(run, world):
+    """The worker is the only way out | an address; the proxy's port and socket in the next step of the container"""
     unix = "curl -s --unix-socket /dev/longshore/net --request-target http://packages.test/hello http://a/"
     child = {"name": "next", "from": "s", "run": f"! curl -s -x 127.0.0.1:31280 http://packages.test/hello && ! {unix}"}
     script = f"{unix}; ! curl -s --noproxy '*' http://{PUBLIC}/hello"
@@ -189,7 +127,7 @@ def test_a_secret_in_a_name_is_masked(run, longshore):
 
 
 def test_the_proxy_works_under_gvisor(run):
-    """gVisor has the same network | an allowed and another name"""
+    """gVisor has only the proxy | an allowed and another name"""
     script = GET + "https://packages.test/hello http://other.test/"
     ended = run(script, {"allow": ["packages.test"]}, "--runtime", "runsc")
     assert ended.observed() == {"reached": ["packages.test:443"], "refused": ["other.test:80"]}

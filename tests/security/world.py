@@ -1,11 +1,14 @@
 """The servers of tests/security, in a network namespace that leads nowhere: `world.py FOLDER`.
 
 It serves FOLDER/files at ports 80 and 443, is the operator's proxy at 3128, and notes each request in FOLDER/requests.
+Its name server knows no name, and notes each query in FOLDER/lookups.
 """
 
 import select
 import socket
+import socketserver
 import ssl
+import struct
 import sys
 import threading
 from functools import partial
@@ -47,6 +50,29 @@ class Handler(SimpleHTTPRequestHandler):
                 other[ready].sendall(data)
 
 
+class Names(socketserver.DatagramRequestHandler):
+    def handle(self):
+        with (FOLDER / "lookups").open("a") as log:
+            print(self.packet, file=log)
+        self.wfile.write(self.packet[:2] + b"\x81\x83" + self.packet[4:])
+
+
+class Counter(socketserver.StreamRequestHandler):
+    """Notes how many bytes a client has sent. If that was `reset`, the connection is reset."""
+
+    def handle(self):
+        sent = self.rfile.read()
+        with (FOLDER / "requests").open("a") as log:
+            print(len(sent), "bytes", file=log)
+        if sent == b"reset":
+            self.connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            socket.close(self.connection.detach())
+        else:
+            self.wfile.write(b"counted")
+
+
+for server in (socketserver.UDPServer(("0.0.0.0", 53), Names), socketserver.TCPServer(("0.0.0.0", 9000), Counter)):
+    threading.Thread(target=server.serve_forever, daemon=True).start()
 for port in (80, 443, 3128):
     server = ThreadingHTTPServer(("0.0.0.0", port), partial(Handler, directory=FOLDER / "files"))
     if port == 443:

@@ -145,6 +145,13 @@ impl Sandboxes {
         }
     }
 
+    /// Prepares a sandbox without a network for getting one. Returns `false` if its worker is too old for that.
+    pub(crate) async fn open_network(&self, place: &Place, reach: &Reach) -> Result<bool, CallError> {
+        let order = Order { claim: place.claim.clone(), reach: reach.clone(), commit: None, opens_network: true };
+        let opened = timeout_at(Instant::now() + AWAY_MAX, self.open_at(place, &order, Some(&Call::Usage))).await;
+        Ok(matches!(opened.map_err(io::Error::from)??.reply().await?, Reply::Done))
+    }
+
     /// Sends a call without retrying it. The deadline `give_up` applies only to waiting for the worker to connect, and
     /// not to waiting for the reply.
     async fn ask_until(
@@ -154,7 +161,7 @@ impl Sandboxes {
         reach: &Reach,
         call: &Call,
     ) -> Result<(Reply, Connection), CallError> {
-        let order = Order { claim: place.claim.clone(), reach: reach.clone(), commit: None };
+        let order = Order { claim: place.claim.clone(), reach: reach.clone(), commit: None, opens_network: false };
         let opened = timeout_at(give_up, self.open_at(place, &order, Some(call))).await;
         let mut connection = opened.map_err(io::Error::from)??;
         Ok((connection.reply().await?, connection))

@@ -344,11 +344,15 @@ impl Sandboxes {
             .filter(|_| next.phase(wall_ms()) != Phase::Ended)
             .ok_or_else(|| SandboxError::unusable(&next))?
             .clone();
-        if next.reach.egress.is_none() && egress.is_some() {
-            let reason = "a sandbox that was created without a network has no proxy; create it with an allow list";
-            return Err(SandboxError::Invalid(reason.to_owned()));
-        }
         self.check_launch(&Launch { egress: egress.clone(), ..launch_of(&next) }).await?;
+        if next.reach.egress.is_none() && egress.is_some() {
+            let too_old = "a worker before 0.4.0 cannot give a sandbox a network after its start";
+            match self.open_network(&place, &next.reach).await {
+                Ok(true) => {}
+                Ok(false) => return Err(SandboxError::Invalid(too_old.to_owned())),
+                Err(error) => return Err(self.explain(sandbox, error).await),
+            }
+        }
         // Express "no network" as an empty allow list. The sandbox then keeps its proxy, so that network access can be
         // allowed again later.
         let egress = egress.or_else(|| next.reach.egress.as_ref().map(|_| Egress::Allow(Vec::new())));

@@ -111,8 +111,12 @@ impl Sandboxes {
         let mut files = KeptFiles { snapshot, made_by, engine, image, bytes: below };
         self.service.save(unwanted(&files, wall_ms() + CLAIM_MS)).await?;
 
-        let order =
-            Order { claim: place.claim.clone(), reach: record.reach.clone(), commit: Some(files.snapshot.clone()) };
+        let order = Order {
+            claim: place.claim.clone(),
+            reach: record.reach.clone(),
+            commit: Some(files.snapshot.clone()),
+            opens_network: false,
+        };
         let committed = async {
             let (_, mut held) = self.ask_at(place, &record.reach, &Call::Hold).await?;
             tokio::select! {

@@ -21,12 +21,22 @@ pub enum Egress {
 impl Egress {
     /// Whether the step may request a connection to a host. The host's IP address is checked afterwards.
     pub fn allows(&self, host: &str, port: u16) -> bool {
-        match self {
-            Self::Internet => true,
-            Self::Allow(patterns) => {
-                patterns.iter().any(|pattern| pattern.parse::<HostPattern>().is_ok_and(|it| it.matches(host, port)))
-            }
-        }
+        *self == Self::Internet || self.patterns().any(|pattern| pattern.matches(host, port))
+    }
+
+    /// Whether any port of a host is allowed, so that the step may look its name up.
+    pub fn allows_lookup(&self, host: &str) -> bool {
+        *self == Self::Internet || self.patterns().any(|pattern| pattern.matches(host, pattern.port.unwrap_or(0)))
+    }
+
+    /// The hosts that are listed without a wildcard.
+    pub fn exact_hosts(&self) -> impl Iterator<Item = String> {
+        self.patterns().filter(|pattern| !pattern.is_below).map(|pattern| pattern.host)
+    }
+
+    fn patterns(&self) -> impl Iterator<Item = HostPattern> {
+        let patterns = if let Self::Allow(patterns) = self { &patterns[..] } else { &[] };
+        patterns.iter().filter_map(|pattern| pattern.parse().ok())
     }
 }
 

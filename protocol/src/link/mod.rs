@@ -59,6 +59,10 @@ pub struct Order {
     /// If set, the worker commits the sandbox's files to this snapshot. Otherwise it connects the channel to the
     /// sandbox's supervisor.
     pub commit: Option<SnapshotId>,
+    /// If set, the worker prepares a sandbox without a network for getting one, and replies itself. A worker before
+    /// 0.4.0 ignores this field, and so leaves the reply to the supervisor.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub opens_network: bool,
 }
 
 /// A sandbox's current network access. See [`Order::reach`].
@@ -180,7 +184,7 @@ mod tests {
         let (opener, carried) = Opener::new(near).await.unwrap();
         tokio::spawn(carried);
         let claim = AttemptId { run: RunId::new(), execution: ExecutionId(uuid::Uuid::nil()), attempt: Attempt(1) };
-        let order = Order { claim, reach: Reach::default(), commit: None };
+        let order = Order { claim, reach: Reach::default(), commit: None, opens_network: false };
 
         let unread = opener.open(&order, b"").await.unwrap();
         let mut flooding = channels.recv().await.unwrap();

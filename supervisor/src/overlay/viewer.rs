@@ -1,6 +1,6 @@
 //! Keeps [`Baseline`]s for a worker that lacks permission to read the Docker Engine's layers. The viewer
 //! (`src/bin/viewer.rs`) is a helper program that runs in a container with that permission. It also answers
-//! the calls of a [`LayerStore`].
+//! the calls of a [`LayerStore`]. In a container with other rights, the same program [routes](crate::network).
 //!
 //! Each baseline uses its own connection, and is dropped when that connection closes. The viewer always keeps one idle
 //! connection open to the worker's socket, and exits when that connection closes, so it never outlives its worker. A
@@ -27,6 +27,7 @@ use crate::wire::FileTime;
 /// The first byte of a connection says what the worker uses it for.
 const FOR_BASELINE: u8 = 0;
 const FOR_STORE: u8 = 1;
+const FOR_ROUTER: u8 = 2;
 
 /// The timeout for a call to the [`LayerStore`]. A sync may have to write gigabytes to a slow disk.
 const STORE_ANSWER: Duration = Duration::from_mins(10);
@@ -37,7 +38,11 @@ pub fn serve(socket: &Path) {
     while let Ok(mut stream) = UnixStream::connect(socket)
         && stream.read_exact(&mut purpose).is_ok()
     {
-        let serve = if purpose == [FOR_STORE] { store::serve } else { serve_baseline };
+        let serve = match purpose {
+            [FOR_STORE] => store::serve,
+            [FOR_ROUTER] => |worker: Connection| crate::network::serve(worker.0.into_inner()),
+            _ => serve_baseline,
+        };
         // Serve each connection in its own thread, so that one large comparison does not hold up the others. Errors are
         // ignored here, because they close the connection, which the worker notices.
         let _ = std::thread::Builder::new().spawn(move || serve(Connection(BufReader::new(stream))));
@@ -99,4 +104,9 @@ pub fn claim_store(mut stream: UnixStream) -> io::Result<LayerStore> {
     stream.set_read_timeout(Some(STORE_ANSWER))?;
     stream.set_write_timeout(Some(STORE_ANSWER))?;
     Ok(LayerStore(Connection(BufReader::new(stream))))
+}
+
+/// Like [`Viewed::claim`], but for [one change](crate::network::Sockets::apply_by) to a network namespace.
+pub fn claim_router(mut stream: UnixStream) -> io::Result<UnixStream> {
+    stream.write_all(&[FOR_ROUTER]).map(|()| stream)
 }

@@ -1,9 +1,8 @@
 //! Handles the calls that a sandbox receives, such as starting a process or reading a file, and produces their replies.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpStream};
 use std::os::fd::AsFd as _;
 use std::rc::Rc;
-use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -21,10 +20,6 @@ use crate::sys;
 /// The most directory watchers in a sandbox. Each watcher uses an inotify instance, and the root user may have only 128
 /// of those on the whole host.
 const WATCHERS_MAX: usize = 16;
-
-/// The timeout for connecting to a port of the sandbox. A loopback connection succeeds at once, unless the server has
-/// stopped accepting. The supervisor serves nothing else meanwhile.
-const CONNECT_MAX: Duration = Duration::from_millis(200);
 
 /// What happens to a caller's connection after its call has been handled.
 enum Next {
@@ -199,8 +194,7 @@ fn no_watcher(number: u32) -> Failure {
 }
 
 fn connect(port: u16) -> Result<TcpStream, Failure> {
-    let to = |address: IpAddr| TcpStream::connect_timeout(&SocketAddr::new(address, port), CONNECT_MAX);
+    let to = |address: IpAddr| crate::open::connect(address, port);
     let connected = to(Ipv4Addr::LOCALHOST.into()).or_else(|error| to(Ipv6Addr::LOCALHOST.into()).or(Err(error)));
-    let prepared = connected.and_then(|it| it.set_nonblocking(true).and_then(|()| it.set_nodelay(true)).map(|()| it));
-    prepared.map_err(|error| Cause::Refused.because(format!("port {port} of the sandbox is not open: {error}")))
+    connected.map_err(|error| Cause::Refused.because(format!("port {port} of the sandbox is not open: {error}")))
 }

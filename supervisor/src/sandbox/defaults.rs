@@ -6,6 +6,7 @@ use std::path::{Component, Path, PathBuf};
 use std::rc::Rc;
 
 use longshore_supervisor::calls::{Cause, Failure, Settings, Start};
+use longshore_supervisor::network::OWN_ADDRESS;
 use longshore_supervisor::wire::StartCommand;
 
 use crate::authorities::Authorities;
@@ -104,13 +105,14 @@ impl Defaults {
     }
 }
 
-/// Fills in `/etc/hosts` and `/etc/hostname`, which the Docker Engine leaves empty if it has set up no network. Errors
-/// are ignored, because they only leave the host names missing.
+/// Fills in the files that the Docker Engine leaves empty if it has set up no network. Errors are ignored, because they
+/// only leave the host names missing.
 fn write_names() {
     let name = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let own = name.lines().next().map(|name| format!("127.0.0.1\t{name}\n")).unwrap_or_default();
     let hosts = format!("127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n{own}");
-    for (path, text) in [("/etc/hosts", hosts), ("/etc/hostname", name)] {
+    let resolver = format!("nameserver {OWN_ADDRESS}\n");
+    for (path, text) in [("/etc/hosts", hosts), ("/etc/resolv.conf", resolver), ("/etc/hostname", name)] {
         if !fs::metadata(path).is_ok_and(|file| file.len() > 0) {
             drop(fs::write(path, text));
         }

@@ -73,6 +73,7 @@ mod kind {
     pub(super) const END: u8 = 9;
     pub(super) const EXTEND: u8 = 10;
     pub(super) const EXTRACT: u8 = 11;
+    pub(super) const OPEN: u8 = 12;
 
     pub(super) const SUPERVISOR_HELLO: u8 = 65;
     pub(super) const STARTED: u8 = 66;
@@ -245,6 +246,7 @@ impl Message for ToSupervisor {
             }
             Self::InjectEnd => Ok(kind::INJECT_END),
             Self::Extract(extract) => json(kind::EXTRACT, extract, out),
+            Self::Open(open) => json(kind::OPEN, open, out),
             Self::Clean(clean) => json(kind::CLEAN, clean, out),
             Self::End => Ok(kind::END),
         }
@@ -260,6 +262,7 @@ impl Message for ToSupervisor {
             kind::INJECT => Self::Inject(from_json(kind, payload)?),
             kind::INJECT_DATA => Self::InjectData(payload.to_vec()),
             kind::INJECT_END => Self::InjectEnd,
+            kind::OPEN => Self::Open(from_json(kind, payload)?),
             kind::EXTRACT => Self::Extract(from_json(kind, payload)?),
             kind::CLEAN => Self::Clean(from_json(kind, payload)?),
             kind::END => Self::End,

@@ -29,6 +29,7 @@
 mod codec;
 mod contents;
 mod guards;
+mod open;
 mod provided;
 mod undo;
 
@@ -39,6 +40,7 @@ pub use codec::{
 };
 pub use contents::{Contents, EXIT_PLACEHOLDER, MARKER, SparseFile};
 pub use guards::{Guards, Hit, KEY_BYTES, KEY_FILE, PROBE_FILES, PROXY_PORT, PROXY_SOCKET};
+pub use open::{OPEN_SOCKET, Open, Opened, ToOpen};
 pub use provided::{
     CacheMount, HOST_CA_FILE, OPERATOR_CA_FILE, PRIVATE_DIR, ROW_PATH, SUMMARY_PATH, Secret, VALUES_PATH,
 };
@@ -85,6 +87,8 @@ pub enum ToSupervisor {
     /// Packs files while no command runs. The supervisor connects to [`EXTRACT_SOCKET`], and sends the tar in chunks
     /// (`length u32 LE | bytes`), an empty chunk, and an [`Extracted`](crate::extraction::Extracted) as JSON.
     Extract(Extract),
+    /// Opens sockets for the worker, at any time. The response comes through [`OPEN_SOCKET`].
+    Open(Open),
     /// Removes all that a command left behind, except its files. The response is `Cleaned`.
     Clean(Clean),
     /// Tells the supervisor to kill all processes and exit at once. There is no response, except that the connection
@@ -288,6 +292,9 @@ pub struct SupervisorHello {
     /// Whether the supervisor supports running as a [sandbox](Guards::sandbox).
     #[serde(default)]
     pub sandboxes: bool,
+    /// Whether the supervisor supports [`Open`].
+    #[serde(default)]
+    pub opens: bool,
 }
 
 /// The state of the current or last command, sent as [`SupervisorHello::state`].

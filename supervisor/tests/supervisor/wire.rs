@@ -83,6 +83,7 @@ fn frames_are_decoded_however_they_are_cut() {
             provides: true,
             guards: false,
             sandboxes: false,
+            opens: false,
         }),
         FromSupervisor::Started(Started { id: "a\"b".to_owned(), pid: 7 }),
         FromSupervisor::Output(Output {

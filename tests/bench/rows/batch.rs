@@ -85,6 +85,10 @@ impl Row for Batch {
             "1,000 rows that change files and run Python, as an ordinary user who may use Docker",
         ),
         figure("rows-touch", "1,000 rows that only touch a file of their parent, as root", 25.0),
+        Figure {
+            baseline: "the same rows without a network",
+            ..figure("rows-allow", "1,000 rows that only touch a file, with an allow list", 0.8)
+        },
     ];
 
     async fn set_up(testbed: &Testbed) -> Result<Self> {
@@ -101,10 +105,15 @@ impl Row for Batch {
         std::fs::copy(longshore_tests::binary::longshore(), at("longshore"))?;
         let tasks: Vec<String> = (0..ROWS).map(|n| format!("{{\"task_id\": \"task-{n}\"}}\n")).collect();
         std::fs::write(at("tasks.jsonl"), tasks.concat())?;
-        for (file, script) in [("patch.yaml", PATCH), ("touch.yaml", TOUCH)] {
+        let none = &serde_json::json!("none");
+        let allow = &serde_json::json!({"allow": ["packages.test"]});
+        for (file, script, network) in
+            [("patch.yaml", PATCH, none), ("touch.yaml", TOUCH, none), ("allow.yaml", TOUCH, allow)]
+        {
             let steps = serde_json::json!([
                 {"name": "prepare", "image": PYTHON, "run": PREPARE},
-                {"name": "solve", "from": "prepare", "for_each": {"file": "tasks.jsonl", "key": "task_id"}, "run": script},
+                {"name": "solve", "from": "prepare", "for_each": {"file": "tasks.jsonl", "key": "task_id"},
+                 "run": script, "network": network},
             ]);
             std::fs::write(at(file), serde_json::json!({"name": "batch", "steps": steps}).to_string())?;
         }
@@ -121,13 +130,23 @@ impl Row for Batch {
     async fn ours(&mut self) -> Result<Vec<f64>> {
         let patch = "patch.yaml";
         let touch = "touch.yaml";
-        Ok(vec![self.rows(patch, false).await?, self.rows(patch, true).await?, self.rows(touch, false).await?])
+        Ok(vec![
+            self.rows(patch, false).await?,
+            self.rows(patch, true).await?,
+            self.rows(touch, false).await?,
+            self.rows("allow.yaml", false).await?,
+        ])
     }
 
     async fn baseline(&mut self) -> Result<Vec<f64>> {
         // The baseline is measured for only one user, because the Docker Engine does the same work for every user.
         let patch = self.xargs.rate(CONTAINERS, &["sh", "-ec", PATCH]).await?;
-        Ok(vec![patch, patch, self.xargs.rate(CONTAINERS, &["sh", "-ec", TOUCH]).await?])
+        Ok(vec![
+            patch,
+            patch,
+            self.xargs.rate(CONTAINERS, &["sh", "-ec", TOUCH]).await?,
+            self.rows("touch.yaml", false).await?,
+        ])
     }
 
     fn settings(&self) -> String {

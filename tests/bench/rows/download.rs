@@ -32,7 +32,7 @@ pub(crate) struct Download {
 }
 
 const fn figure(name: &'static str, title: &'static str) -> Figure {
-    Figure { name, title, unit: "MB/s", baseline: "a bridge network", goal: Goal::RatioAtLeast(0.5), limit: None }
+    Figure { name, title, unit: "MB/s", baseline: "a bridge network", goal: Goal::RatioAtLeast(0.7), limit: None }
 }
 
 impl Row for Download {
@@ -72,7 +72,7 @@ impl Row for Download {
 
     fn settings(&self) -> String {
         "Both sides run the same step, in which curl downloads and saves the files. The server is nginx, which runs on \
-         the same CPU cores. The download time is measured inside the step."
+         the same CPU cores. The download time is measured inside the step. curl ignores the proxy variables."
             .to_owned()
     }
 
@@ -94,7 +94,7 @@ steps:
     workdir: /tmp
     run: |
       now() {{ cut -d' ' -f1 /proc/uptime | tr -d .; }}
-      get() {{ began=$(now); curl -fksS \"$@\"; echo took $(($(now) - began)); rm got*; }}
+      get() {{ began=$(now); curl --noproxy '*' -fksS \"$@\"; echo took $(($(now) - began)); rm got*; }}
       get -o got https://{address}/large
       get -o 'got#1' --parallel --parallel-max 8 'https://{address}/small?[1-{SMALL_FILES}]'
       get -o got http://{address}/large

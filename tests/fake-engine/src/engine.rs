@@ -224,7 +224,7 @@ impl Containers for FakeEngine {
 
 impl Commands for FakeEngine {
     /// Fake commands make no network connections.
-    async fn connections(&self, _: &ContainerName) -> Result<tokio::net::UnixListener, EngineError> {
+    async fn connections(&self, _: &ContainerName) -> Result<longshore_engine::Connections, EngineError> {
         Err(EngineError::CannotStart { reason: "the fake Engine has no network".to_owned(), exit: None })
     }
 

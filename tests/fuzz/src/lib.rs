@@ -14,7 +14,7 @@ mod streams;
 pub type Target = fn(&[u8]);
 
 /// All fuzz targets, with their names.
-pub const TARGETS: [(&str, Target); 8] = [
+pub const TARGETS: [(&str, Target); 9] = [
     ("pipeline", language::pipeline),
     ("expression", language::expression),
     ("rows", files::rows),
@@ -23,6 +23,7 @@ pub const TARGETS: [(&str, Target); 8] = [
     ("frames", streams::frames),
     ("mask", streams::mask),
     ("proxy", streams::proxy),
+    ("dns", streams::dns),
 ];
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
 //! Fuzz targets for data that arrives in pieces: the supervisor's frames, output with secrets, and a step's requests to
-//! its proxy.
+//! its proxy and its name server.
 
 use std::fmt::Debug;
 use std::sync::{Arc, Mutex};
@@ -8,6 +8,7 @@ use std::time::Duration;
 use longshore_protocol::features::normal_host;
 use longshore_supervisor::mask::Masker;
 use longshore_supervisor::wire::{Decoder, FromSupervisor, Message, ToSupervisor, encode};
+use longshore_worker::egress::dns::{QUERY_BYTES_MAX, answer};
 use longshore_worker::egress::requests::{NoConnection, Target, Upstream, Via, serve};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 
@@ -54,18 +55,20 @@ pub(crate) fn mask(bytes: &[u8]) {
     assert!(secret.contains('*') || !whole.windows(secret.len()).any(|part| part == secret.as_bytes()));
 }
 
-/// The first byte selects whether there is an upstream proxy. Only the host `a.test` is allowed, so every request that
+/// The first byte selects whether there is an upstream proxy, and whether the connection was routed.
+/// Only the host `a.test` is allowed, so every request that
 /// is forwarded, to the host or to the upstream proxy, must name `a.test`.
 pub(crate) fn proxy(bytes: &[u8]) {
     let Some((choice, request)) = bytes.split_first() else { return };
     let has_proxy = choice % 2 == 1;
+    let only = (choice & 2 != 0).then(|| Target { host: "a.test".to_owned(), port: 80, is_tunnel: false });
     let servers = Arc::new(Mutex::new(Vec::new()));
     let connect = |target: Target| {
         assert_eq!(normal_host(&target.host).as_ref(), Some(&target.host));
         let servers = Arc::clone(&servers);
         async move {
             if target.host != "a.test" {
-                return Err(NoConnection { status: 403.try_into().unwrap(), reason: target.to_string() });
+                return Err(NoConnection { status: 403.try_into().ok(), reason: target.to_string() });
             }
             let (stream, far) = duplex(1024);
             servers.lock().unwrap().push(tokio::spawn(server(far, has_proxy || !target.is_tunnel)));
@@ -78,13 +81,27 @@ pub(crate) fn proxy(bytes: &[u8]) {
         let (mut answers, mut requests) = tokio::io::split(step);
         let ask = async { drop((requests.write_all(request).await, requests.shutdown().await)) };
         let hear = async { drop(answers.read_to_end(&mut Vec::new()).await) };
-        let all = async { tokio::join!(serve(worker, connect), ask, hear) };
+        let all = async { tokio::join!(serve(worker, only, connect), ask, hear) };
         tokio::time::timeout(Duration::from_mins(1), all)
             .await
             .expect("the connection ends when the step has closed it");
         let servers = std::mem::take(&mut *servers.lock().unwrap());
         for server in servers {
             server.await.unwrap();
+        }
+    });
+}
+
+/// A reply must have its query's id and fit into a plain DNS datagram, and must not be answered in turn.
+pub(crate) fn dns(bytes: &[u8]) {
+    let look_up = |host: String| {
+        assert_eq!(normal_host(&host).as_ref(), Some(&host));
+        std::future::ready(Ok([192, 0, 2, 1].into()))
+    };
+    tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
+        if let Some(reply) = answer(&bytes[..bytes.len().min(QUERY_BYTES_MAX)], look_up).await {
+            assert!(reply[..2] == bytes[..2] && reply.len() <= 512);
+            assert_eq!(answer(&reply, look_up).await, None);
         }
     });
 }

@@ -91,6 +91,11 @@ impl DockerEngine {
         Box::pin(exchange::verdict(&self.parts)).await.map_err(|error| error.to_string())?.map(drop)
     }
 
+    /// Tries whether programs that ignore proxies can have a restricted network. The error says why not.
+    pub async fn try_routing(&self) -> Result<(), String> {
+        Box::pin(self.parts.supervisors.try_routing()).await.map_err(|error| error.to_string())?
+    }
+
     /// Returns the given workers that still have a container or a snapshot on this Engine.
     pub async fn have_left(&self, workers: Vec<WorkerId>) -> Result<BTreeSet<WorkerId>, EngineError> {
         traces::have_left(&self.parts.api, workers).await

@@ -171,7 +171,9 @@ async fn end(parts: &Parts, container: &ContainerName) -> bool {
         }
     }
     // Socket files do not matter to the namespace, so nobody searches for them.
-    let in_order = shares && matches!(supervisors.clean_listed(container, Some(Vec::new())).await, Ok(Cleaned::Ready));
+    let in_order = shares
+        && matches!(supervisors.clean_listed(container, Some(Vec::new())).await, Ok(Cleaned::Ready))
+        && supervisors.unroute(container.as_str()).await.is_ok();
     supervisors.end(container.as_str()).await;
     in_order
 }

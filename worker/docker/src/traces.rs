@@ -85,7 +85,7 @@ fn owner_of_own(container: &str) -> Option<WorkerId> {
     let mut parts = container.strip_prefix("longshore.")?.split('.');
     let worker = parts.next()?;
     let kind = parts.next()?;
-    worker.parse().ok().filter(|_| matches!(kind, "net" | "flat" | "sync" | "ipv6" | "view"))
+    worker.parse().ok().filter(|_| matches!(kind, "net" | "flat" | "sync" | "ipv6" | "view" | "route"))
 }
 
 /// The names of containers that may be Longshore's, and whether each has ended. A container that was never started does

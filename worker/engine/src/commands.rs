@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::UnixListener;
 
-use crate::{BootTime, CommandSpec, ContainerName, EngineError, Extract, Extracted, Running, StepFile};
+use crate::{BootTime, CommandSpec, Connections, ContainerName, EngineError, Extract, Extracted, Running, StepFile};
 
 /// Copies files into a container, runs a command in it, and reads the files that the command leaves behind. There are
 /// two implementations for Docker: for containers with and without a supervisor.
@@ -30,10 +29,9 @@ pub trait Commands {
         command: &CommandSpec,
     ) -> impl Future<Output = Result<Running, EngineError>> + Send;
 
-    /// Needs a supervisor. Listens for the connections that a command makes to its [proxy](crate::Provided::proxy),
-    /// replacing any earlier listener. Any process of the container can connect. While there is no listener,
-    /// connections are closed immediately.
-    fn connections(&self, container: &ContainerName) -> impl Future<Output = Result<UnixListener, EngineError>> + Send;
+    /// Needs a supervisor. Listens for the traffic of a command with a [proxy](crate::Provided::proxy), in place of any
+    /// earlier listener. Any process of the container can connect. Drop the result before the next command.
+    fn connections(&self, container: &ContainerName) -> impl Future<Output = Result<Connections, EngineError>> + Send;
 
     /// Needs a supervisor. P18: extends the [`CommandLease`] of the running command. `Ok` means that the supervisor
     /// will be told. A lease is never shortened, and not extended once TERM was sent.

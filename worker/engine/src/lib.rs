@@ -8,6 +8,7 @@
 pub mod call_limits;
 pub mod clock;
 mod commands;
+mod connections;
 mod container;
 mod device;
 mod error;
@@ -31,6 +32,7 @@ pub use longshore_supervisor::wire::{CacheMount, Hit, PROXY_PORT, Secret};
 
 pub use self::clock::BootTime;
 pub use self::commands::Commands;
+pub use self::connections::{Connections, Inward, Routed};
 pub use self::container::{
     Adopted, CommandLease, CommandSpec, ContainerName, ContainerSpec, Containers, Created, Provided, StepFile,
 };

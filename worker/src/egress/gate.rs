@@ -1,7 +1,7 @@
 //! Opens the outgoing connections of one step, and records their destinations.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +17,9 @@ use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::{sleep, timeout};
 
 use super::addresses::{EgressConfig, reached_by};
+use super::dns::Unresolved;
 use super::requests::{NoConnection, Target, Upstream, Via};
+use super::stand_ins::{self, NAMES_MAX, StandIns};
 
 /// The connect timeout, chosen to match how long curl and pip wait.
 const CONNECT_MAX: Duration = Duration::from_secs(30);
@@ -31,7 +33,12 @@ const NEXT_ADDRESS: Duration = Duration::from_millis(250);
 
 /// The maximum number of concurrent DNS lookups per step. Each DNS lookup occupies one of the worker's blocking
 /// threads, which are also needed for disk I/O.
-const LOOKUPS_MAX: usize = 4;
+const LOOKUPS_MAX: usize = 8;
+
+/// After this time, a client has repeated its query or given up.
+const QUERY_WAIT_MAX: Duration = Duration::from_secs(5);
+
+const EXCLUDED: &str = "the operator has excluded it";
 
 pub(crate) struct Gate {
     wanted: Mutex<Egress>,
@@ -40,6 +47,9 @@ pub(crate) struct Gate {
     /// The addresses of the fleet's hosts, resolved when the first connection is made.
     fleet: OnceCell<Vec<IpAddr>>,
     lookups: Arc<Semaphore>,
+    /// The step's own queries get only half of the lookups, so that a dead name server holds up no connection.
+    queries: Semaphore,
+    stand_ins: Mutex<StandIns>,
     seen: Mutex<Seen>,
 }
 
@@ -64,7 +74,16 @@ impl Gate {
             Matcher::builder().all(of("all_proxy")).http(of("http_proxy")).https(of("https_proxy")).no(of("no_proxy"));
         let proxies = proxies.build();
         let lookups = Arc::new(Semaphore::new(LOOKUPS_MAX));
-        Self { wanted: Mutex::new(wanted), config, proxies, fleet: OnceCell::new(), lookups, seen: Mutex::default() }
+        Self {
+            wanted: Mutex::new(wanted),
+            config,
+            proxies,
+            fleet: OnceCell::new(),
+            lookups,
+            queries: Semaphore::new(LOOKUPS_MAX / 2),
+            stand_ins: Mutex::default(),
+            seen: Mutex::default(),
+        }
     }
 
     pub(crate) fn allow(&self, wanted: Egress) {
@@ -75,14 +94,70 @@ impl Gate {
         self.seen.lock().clone()
     }
 
-    pub(super) async fn connect(self: Arc<Self>, target: Target) -> Result<Upstream<TcpStream>, NoConnection> {
-        let late = |_| Err(unreachable(&target, "no answer in time"));
+    /// Returns the stand-in address of a name. Its real addresses are judged with each connection, whose port matters.
+    pub(super) async fn look_up(&self, host: String) -> Result<Ipv4Addr, Unresolved> {
+        if !self.wanted.lock().allows_lookup(&host) {
+            return Err(self.refuse_lookup(&host, &not_listed(&host)));
+        }
+        // Only a rule for all ports matches port 0.
+        if self.config.denies(&host, 0) {
+            return Err(self.refuse_lookup(&host, EXCLUDED));
+        }
+        if let Some(address) = self.stand_ins.lock().address_of(&host) {
+            return Ok(address);
+        }
+        let _turn = timeout(QUERY_WAIT_MAX, self.queries.acquire()).await.map_err(|_| Unresolved::Failed)?;
+        // Perhaps only the operator's proxy can resolve the name.
+        let has_proxy = |is_tunnel| self.proxy_for(&Target { host: host.clone(), port: 80, is_tunnel }).is_some();
+        if !(has_proxy(true) || has_proxy(false))
+            && let Err(error) = self.resolve(&host, 0).await
+        {
+            return Err(if is_temporary(&error) { Unresolved::Failed } else { Unresolved::NoSuchName });
+        }
+        let address = self.stand_ins.lock().add(&host);
+        address.ok_or_else(|| self.refuse_lookup(&host, &format!("a step can look up at most {NAMES_MAX} names")))
+    }
+
+    fn refuse_lookup(&self, host: &str, why: &str) -> Unresolved {
+        let refused = &mut self.seen.lock().refused;
+        if refused.len() < HOSTS_MAX {
+            refused.insert(format!("{host}:53"), format!("refused to look up {host}: {why}"));
+        }
+        Unresolved::NoSuchName
+    }
+
+    /// What a step means by connecting to an address.
+    pub(super) fn target_at(&self, address: SocketAddr) -> Target {
+        let name = if let IpAddr::V4(ip) = address.ip() { self.name_of(ip) } else { None };
+        let plain =
+            Target { host: name.unwrap_or_else(|| address.ip().to_string()), port: address.port(), is_tunnel: false };
+        // Most proxies refuse a tunnel to port 80, and want to see the requests.
+        Target { is_tunnel: plain.port != 80 || self.proxy_for(&plain).is_none(), ..plain }
+    }
+
+    fn name_of(&self, address: Ipv4Addr) -> Option<String> {
+        let known = self.stand_ins.lock().host_of(address);
+        // The step may have got the address before the worker restarted.
+        known.or_else(|| {
+            self.wanted.lock().exact_hosts().find(|host| stand_ins::candidates(host).next() == Some(address))
+        })
+    }
+
+    /// Whether the target is a loopback address that both the operator and the step allow. They then mean the host's.
+    pub(super) fn opens_hosts_loopback(&self, Target { host, port, .. }: &Target) -> bool {
+        let address = if host == "localhost" { Ok(Ipv4Addr::LOCALHOST.into()) } else { host.parse::<IpAddr>() };
+        address.is_ok_and(|address| address.is_loopback() && self.config.refusal(host, *port, address, true).is_none())
+            && self.wanted.lock().allows(host, *port)
+    }
+
+    pub(super) async fn connect(&self, target: Target) -> Result<Upstream<TcpStream>, NoConnection> {
+        let late = |_| Err(target.unreachable("no answer in time"));
         let connected = timeout(CONNECT_MAX, self.judge_and_connect(&target)).await.unwrap_or_else(late);
         let mut seen = self.seen.lock();
         let name = target.to_string();
         match &connected {
             Ok(_) if seen.reached.len() < HOSTS_MAX && !seen.reached.contains(&name) => seen.reached.push(name),
-            Err(NoConnection { status: StatusCode::FORBIDDEN, reason }) if seen.refused.len() < HOSTS_MAX => {
+            Err(NoConnection { status: Some(StatusCode::FORBIDDEN), reason }) if seen.refused.len() < HOSTS_MAX => {
                 seen.refused.insert(name, reason.clone());
             }
             Ok(_) | Err(_) => {}
@@ -92,14 +167,16 @@ impl Gate {
 
     async fn judge_and_connect(&self, target: &Target) -> Result<Upstream<TcpStream>, NoConnection> {
         let Target { host, port, .. } = target;
-        let refused =
-            |why: String| NoConnection { status: StatusCode::FORBIDDEN, reason: format!("refused {target}: {why}") };
+        let refused = |why: String| NoConnection {
+            status: Some(StatusCode::FORBIDDEN),
+            reason: format!("refused {target}: {why}"),
+        };
         // Check the name before the DNS lookup, because a lookup can leak data to the name's DNS server.
         if !self.wanted.lock().allows(host, *port) {
-            return Err(refused(format!("to reach it, add `{host}` to the step's `network.allow`")));
+            return Err(refused(not_listed(host)));
         }
         if self.config.denies(host, *port) {
-            return Err(refused("the operator has excluded it".to_owned()));
+            return Err(refused(EXCLUDED.to_owned()));
         }
         let mut addresses = Vec::new();
         let mut refusal = None;
@@ -110,7 +187,7 @@ impl Gate {
         let patience = if proxy.is_some() && is_name { LOOKUP_BESIDE_PROXY_MAX } else { CONNECT_MAX };
         let found = timeout(patience, lookup).await.unwrap_or_else(|late| Err(late.into()));
         if !is_name && let Err(error) = &found {
-            return Err(unreachable(target, error));
+            return Err(target.unreachable(error));
         }
         for address in found.iter().flatten() {
             match self.config.refusal(host, *port, address.ip(), self.is_ours(*address).await) {
@@ -126,14 +203,14 @@ impl Gate {
             )));
         }
         let Some(proxy) = proxy else {
-            found.map_err(|error| unreachable(target, error))?;
+            found.map_err(|error| target.unreachable(error))?;
             return Ok(Upstream {
-                stream: first_of(addresses).await.map_err(|error| unreachable(target, error))?,
+                stream: first_of(addresses).await.map_err(|error| target.unreachable(error))?,
                 via: None,
             });
         };
         let uri = proxy.uri();
-        let failed = |why: &dyn std::fmt::Display| unreachable(target, format!("the operator's proxy: {why}"));
+        let failed = |why: &dyn std::fmt::Display| target.unreachable(format!("the operator's proxy: {why}"));
         if uri.scheme_str() != Some("http") {
             return Err(failed(&"only http:// proxies are supported"));
         }
@@ -200,8 +277,14 @@ async fn first_of(addresses: Vec<SocketAddr>) -> std::io::Result<TcpStream> {
     Err(last)
 }
 
-fn unreachable(target: &Target, why: impl std::fmt::Display) -> NoConnection {
-    NoConnection { status: StatusCode::BAD_GATEWAY, reason: format!("cannot reach {target}: {why}") }
+/// Whether `getaddrinfo` has said `EAI_AGAIN` or met a system error. The standard library keeps only the text of the
+/// former, which is glibc's or musl's.
+fn is_temporary(error: &std::io::Error) -> bool {
+    error.raw_os_error().is_some() || ["Temporary failure", "Try again"].iter().any(|it| error.to_string().contains(it))
+}
+
+fn not_listed(host: &str) -> String {
+    format!("to reach it, add `{host}` to the step's `network.allow`")
 }
 
 #[cfg(test)]

@@ -1,7 +1,6 @@
 //! An HTTP proxy on one connection: `CONNECT`, and requests for `http://` addresses. Each request gets its own upstream
 //! connection, so no request can reach a host that was only checked for another request.
 
-use std::convert::Infallible;
 use std::fmt;
 
 use bytes::Bytes;
@@ -18,7 +17,7 @@ use tokio::io::{AsyncRead, AsyncWrite, copy_bidirectional_with_sizes};
 use tokio::task::JoinSet;
 
 /// The buffer size for each direction of a connection. It also limits the size of a request's headers.
-const BUFFER_BYTES: usize = 64 * 1024;
+pub(super) const BUFFER_BYTES: usize = 64 * 1024;
 
 /// The hop-by-hop headers, which describe a single connection rather than the request or its response.
 const OF_ONE_HOP: [&str; 6] = ["connection", "keep-alive", "proxy-authorization", "proxy-connection", "te", "upgrade"];
@@ -34,7 +33,7 @@ pub struct Target {
     pub host: String,
     /// The target's TCP port.
     pub port: u16,
-    /// Whether the request is a `CONNECT`.
+    /// Whether the bytes are forwarded as they are, as after a `CONNECT`.
     pub is_tunnel: bool,
 }
 
@@ -57,8 +56,8 @@ pub struct Via {
 /// The response to a request for which no connection is made.
 #[derive(Debug)]
 pub struct NoConnection {
-    /// The HTTP status.
-    pub status: StatusCode,
+    /// The HTTP status. Without one the connection is closed, so that a client cannot take the proxy for its server.
+    pub status: Option<StatusCode>,
     /// An explanation for the step's author.
     pub reason: String,
 }
@@ -73,17 +72,20 @@ struct Open {
     tunnel: Option<(OnUpgrade, Box<dyn Stream>)>,
 }
 
-/// Serves one connection of a step until it ends. `connect` decides where requests may go.
-pub async fn serve<S: Stream, F>(step: impl Stream, connect: impl Fn(Target) -> F + Send + Sync)
+/// Serves one connection of a step until it ends. `connect` decides where requests may go. If the step does not know
+/// that it talks to a proxy, all requests are for the target `only`.
+pub async fn serve<S: Stream, F>(step: impl Stream, only: Option<Target>, connect: impl Fn(Target) -> F + Send + Sync)
 where
     F: Future<Output = Result<Upstream<S>, NoConnection>> + Send,
 {
     let open = Mutex::new(Open::default());
     let connect = &connect;
     let shared = &open;
-    let service = service_fn(|request| async move {
-        Ok::<_, Infallible>(answer(request, connect, shared).await.unwrap_or_else(NoConnection::into_answer))
-    });
+    let only = only.as_ref();
+    let service =
+        service_fn(
+            |request| async move { answer(request, only, connect, shared).await.or_else(NoConnection::into_answer) },
+        );
     let mut builder = server::conn::http1::Builder::new();
     // Allow half-closed connections, because BusyBox's wget closes its side after the request.
     builder.half_close(true).preserve_header_case(true).auto_date_header(false).max_buf_size(BUFFER_BYTES);
@@ -99,36 +101,44 @@ where
 
 async fn answer<S: Stream, F>(
     mut request: Request<Incoming>,
+    only: Option<&Target>,
     connect: &impl Fn(Target) -> F,
     open: &Mutex<Open>,
 ) -> Result<Answer, NoConnection>
 where
     F: Future<Output = Result<Upstream<S>, NoConnection>>,
 {
-    let target = Target::of(&request)?;
-    let Upstream { stream, via } = connect(target.clone()).await?;
-    let failed =
-        |error: hyper::Error| NoConnection { status: StatusCode::BAD_GATEWAY, reason: format!("{target}: {error}") };
+    let target = match only {
+        Some(only) if request.method() != Method::CONNECT => only.clone(),
+        _ => Target::of(&request)?,
+    };
+    let upstream = connect(target.clone()).await?;
     if target.is_tunnel {
-        let upstream: Box<dyn Stream> = match via {
-            None => Box::new(stream),
-            Some(via) => {
-                let mut onward = Request::new(Empty::<Bytes>::new());
-                *onward.method_mut() = Method::CONNECT;
-                let answer = send(stream, target.address(onward, Some(via))?, open).await.map_err(failed)?;
-                if !answer.status().is_success() {
-                    let reason = format!("the operator's proxy answers {} for {target}", answer.status());
-                    return Err(NoConnection { status: StatusCode::BAD_GATEWAY, reason });
-                }
-                Box::new(TokioIo::new(hyper::upgrade::on(answer).await.map_err(failed)?))
-            }
-        };
+        let upstream = tunnel(&target, upstream).await?;
         open.lock().tunnel = Some((hyper::upgrade::on(&mut request), upstream));
         return Ok(Response::new(Either::Right(Full::default())));
     }
-    let mut answer = send(stream, target.address(request, via)?, open).await.map_err(failed)?;
+    let request = target.address(request, upstream.via)?;
+    let mut answer = send(upstream.stream, request, open).await.map_err(|error| target.unreachable(error))?;
     remove_hop(answer.headers_mut());
     Ok(answer.map(Either::Left))
+}
+
+/// Returns a stream that ends at the target, by asking the operator's proxy for one if necessary.
+pub(super) async fn tunnel(target: &Target, upstream: Upstream<impl Stream>) -> Result<Box<dyn Stream>, NoConnection> {
+    let Upstream { stream, via } = upstream;
+    if via.is_none() {
+        return Ok(Box::new(stream));
+    }
+    let failed = |error| target.unreachable(error);
+    let mut onward = Request::new(Empty::<Bytes>::new());
+    *onward.method_mut() = Method::CONNECT;
+    let open = Mutex::default();
+    let answer = send(stream, target.address(onward, via)?, &open).await.map_err(failed)?;
+    if !answer.status().is_success() {
+        return Err(target.unreachable(format!("the operator's proxy answers {}", answer.status())));
+    }
+    Ok(Box::new(TokioIo::new(hyper::upgrade::on(answer).await.map_err(failed)?)))
 }
 
 async fn send<B>(stream: impl Stream, request: Request<B>, open: &Mutex<Open>) -> hyper::Result<Response<Incoming>>
@@ -153,6 +163,10 @@ fn remove_hop(headers: &mut HeaderMap) {
 }
 
 impl Target {
+    pub(super) fn unreachable(&self, why: impl fmt::Display) -> NoConnection {
+        NoConnection { status: Some(StatusCode::BAD_GATEWAY), reason: format!("cannot reach {self}: {why}") }
+    }
+
     fn of<B>(request: &Request<B>) -> Result<Self, NoConnection> {
         let uri = request.uri();
         let is_tunnel = request.method() == Method::CONNECT;
@@ -191,15 +205,15 @@ impl Target {
 
 fn unreadable() -> NoConnection {
     let reason = "this proxy takes `CONNECT HOST:PORT`, and requests for `http://HOST/…`".to_owned();
-    NoConnection { status: StatusCode::BAD_REQUEST, reason }
+    NoConnection { status: Some(StatusCode::BAD_REQUEST), reason }
 }
 
 impl NoConnection {
-    fn into_answer(self) -> Answer {
+    fn into_answer(self) -> Result<Answer, String> {
         let mut answer = Response::new(Either::Right(format!("longshore: {}\n", self.reason).into()));
-        *answer.status_mut() = self.status;
+        *answer.status_mut() = self.status.ok_or(self.reason)?;
         answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
-        answer
+        Ok(answer)
     }
 }
 

@@ -8,12 +8,14 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use longshore_engine::{Engine, EngineError, SnapshotForm};
 use longshore_protocol::SnapshotId;
+use longshore_protocol::features::Egress;
 use longshore_protocol::link::{Channel, Order, Reach, Socket};
 use longshore_supervisor::calls::{self, Cause, Failure, Reply};
 use tokio::io::{AsyncWriteExt as _, BufReader, copy_buf, sink};
 use tokio::time::timeout;
 
 use crate::disk::records::AttemptKey;
+use crate::egress::Server;
 use crate::policy;
 use crate::state::context::Context;
 use crate::state::sandboxes::Served;
@@ -28,10 +30,20 @@ const CONNECTION_WAIT: Duration = Duration::from_secs(20);
 const BUFFER_BYTES: usize = 64 * 1024;
 
 pub(super) async fn serve<E: Engine>(context: Arc<Context<E>>, mut channel: Channel) {
-    let Ok(Order { claim, reach, commit }) = Order::read(&mut channel).await else { return };
+    let Ok(Order { claim, reach, commit, opens_network }) = Order::read(&mut channel).await else { return };
     let Some(sandbox) = context.sandboxes.find(AttemptKey::of(&claim)).await else {
         return answer(channel, Err(Cause::Gone.because(format!("worker {} does not have it", context.id)))).await;
     };
+    if opens_network {
+        let opened = Box::pin(open_network(&context, &sandbox)).await;
+        return answer(channel, opened.map(|()| Reply::Done)).await;
+    }
+    // After a restart, the worker learns only here that the sandbox has got a network since its start.
+    if reach.egress.is_some()
+        && let Err(failure) = Box::pin(open_network(&context, &sandbox)).await
+    {
+        tracing::warn!(container = %sandbox.container, ?failure, "a sandbox is without its network");
+    }
     note_reach(&sandbox, reach);
     if let Some(snapshot) = commit {
         return answer(channel, Box::pin(commit_files(&context, &sandbox, &snapshot)).await).await;
@@ -47,6 +59,23 @@ pub(super) async fn serve<E: Engine>(context: Arc<Context<E>>, mut channel: Chan
         Ok(Some(Err(error))) => answer(channel, Err(Failure::of("the worker cannot reach the sandbox", error))).await,
         Ok(None) | Err(_) => answer(channel, Err(Cause::TooMany.because("the sandbox takes no more calls"))).await,
     }
+}
+
+/// A sandbox that started without a network has no proxy, so it can get a network only by routing.
+async fn open_network<E: Engine>(context: &Context<E>, sandbox: &Served) -> Result<(), Failure> {
+    let mut has_network = sandbox.has_network.lock().await;
+    if *has_network {
+        return Ok(());
+    }
+    let server = Server::open(&context.engine, &sandbox.container, Egress::Allow(Vec::new()), &context.config.egress);
+    let server = server.await.map_err(|error| Failure::of("the sandbox's network", io::Error::other(error)))?;
+    if let Some(why) = server.why_unrouted() {
+        return Err(Cause::Invalid.because(format!("this sandbox cannot get a network after its start, because {why}")));
+    }
+    *sandbox.later_server.lock() = Some(server);
+    *has_network = true;
+    sandbox.reach.send_modify(|_| ());
+    Ok(())
 }
 
 fn note_reach(sandbox: &Served, reach: Reach) {

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::disk::records::AttemptKey;
+use crate::egress::Server;
 
 #[derive(Default)]
 pub(crate) struct Sandboxes {
@@ -29,6 +30,10 @@ pub(crate) struct Served {
     /// The network access that the coordinator last granted to the sandbox. `None` if the coordinator has sent no rules
     /// since the worker started.
     pub(crate) reach: watch::Sender<Option<Reach>>,
+    /// Whether the sandbox has a [`Server`]. This is locked while one is opened.
+    pub(crate) has_network: tokio::sync::Mutex<bool>,
+    /// The server of a sandbox that started without a network. Its task takes it at the next change of `reach`.
+    pub(crate) later_server: Mutex<Option<Box<Server>>>,
     /// Cancelled when the sandbox no longer accepts calls.
     pub(crate) ended: CancellationToken,
 }

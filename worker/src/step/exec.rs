@@ -13,10 +13,11 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::features::network::Proxy;
+use super::features::network;
 use super::features::{limits, sandboxes};
 use super::task::{End, Task, unless_stopped};
 use super::{exclusive, features};
+use crate::egress::Server;
 use crate::metrics::{PHASE_SECONDS, QUEUE_TO_START_SECONDS};
 use crate::state::context::Context;
 use crate::state::handle::{AttemptHandle, SpoolProgress};
@@ -147,15 +148,15 @@ pub(super) async fn resume<E: Engine>(context: &Context<E>, task: &mut Task, run
     }
 }
 
-/// The listeners for the supervisor's additional connections: one for the command's proxy, and one for calls to a
+/// The listeners for the supervisor's additional connections: one for the command's network, and one for calls to a
 /// sandbox.
 struct Listeners {
-    proxy: Option<Proxy>,
+    server: Option<Box<Server>>,
     sandbox: Option<Arc<Served>>,
 }
 
-async fn listen<E: Engine>(context: &Context<E>, task: &Task) -> Result<Listeners, End> {
-    Ok(Listeners { proxy: Proxy::open(context, task).await?, sandbox: sandboxes::open(context, task).await? })
+async fn listen<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<Listeners, End> {
+    Ok(Listeners { server: network::open(context, task).await?, sandbox: sandboxes::open(context, task).await? })
 }
 
 async fn follow<E: Engine>(
@@ -163,7 +164,7 @@ async fn follow<E: Engine>(
     task: &mut Task,
     running: Running,
     ran: Duration,
-    Listeners { proxy, sandbox }: Listeners,
+    Listeners { mut server, sandbox }: Listeners,
 ) -> End {
     task.started = true;
     let now = Instant::now();
@@ -177,8 +178,8 @@ async fn follow<E: Engine>(
     let stop = task.attempt.stop.clone();
     let attended = async {
         match &sandbox {
-            Some(sandbox) => Box::pin(sandboxes::attend(context, sandbox, proxy.as_ref(), stop)).await,
-            None => Proxy::serve(proxy.as_ref()).await,
+            Some(sandbox) => Box::pin(sandboxes::attend(context, sandbox, &mut server, stop)).await,
+            None => network::serve(server.as_deref_mut()).await,
         }
     };
     let followed = tokio::select! {
@@ -213,8 +214,9 @@ async fn follow<E: Engine>(
     metrics::histogram!(PHASE_SECONDS, "phase" => "exec").record(ran);
     let is_killed_whole = matches!(ended, Ended::Exited(Err(EngineError::OutOfMemory { .. })));
     let hit = exit.map_or(Hit { memory: is_killed_whole, ..Hit::default() }, |exit| exit.hit);
-    if let Some(proxy) = proxy {
-        proxy.close(task).await;
+    if let Some(server) = server {
+        let has_ended_by_itself = matches!(ended, Ended::Exited(Ok(exit)) if !exit.out_of_lease);
+        Box::pin(network::close(server, task, has_ended_by_itself)).await;
     }
     limits::report_output(task).await;
     let end = limits::report(task, hit, end_of(context, ended, timeout)).await;

@@ -78,6 +78,7 @@ async fn run<E: Engine>(
                 secrets: Vec::new(),
                 inherited_reports,
                 wrote_summary: false,
+                why_unrouted: None,
                 entrypoint: Entrypoint::default(),
                 failed_service: None,
                 values_room: None,

@@ -61,6 +61,8 @@ pub(crate) struct Task {
     pub(crate) failed_service: Option<String>,
     /// The outputs that have been collected. The files are in the blob store.
     pub(crate) outputs: Option<Box<Outputs>>,
+    /// Why the command reaches its allowed hosts only through the HTTP proxy, if that is so.
+    pub(super) why_unrouted: Option<String>,
     /// The limits that the command has hit, and the hosts that it has requested through the proxy since the worker
     /// started.
     pub(crate) observed: Observed,

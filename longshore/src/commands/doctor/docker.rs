@@ -73,7 +73,7 @@ fn siblings(info: &EngineInfo) -> Check {
     .hint("sharing needs overlayfs, and as root CAP_SYS_ADMIN and the Engine's directory; steps work all the same")
 }
 
-/// Runs test containers, as a worker does, to see whether a supervisor can run commands, and how snapshots are made.
+/// Runs test containers, as a worker does, to see how commands run, make snapshots and reach the network.
 async fn containers(engine: &DockerEngine) -> Vec<Check> {
     let unchecked = |why: String| vec![Check::new(COMMANDS, CheckState::NotChecked, why)];
     let dir = match StateDir::path() {
@@ -128,16 +128,37 @@ async fn snapshots(engine: &DockerEngine, may_exchange: bool) -> Check {
     }
 }
 
+async fn network(engine: &DockerEngine) -> Check {
+    let name = "network";
+    let runtime = std::env::var("LONGSHORE_RUNTIME").ok().filter(|runtime| !runtime.is_empty());
+    let routed = match runtime {
+        Some(runtime) => Err(format!("containers run under {runtime}")),
+        None => engine.try_routing().await,
+    };
+    match routed {
+        Ok(()) => Check::new(name, CheckState::Ok, "`internet` and `allow` need no proxy settings"),
+        Err(because) => {
+            Check::new(name, CheckState::Warning, format!("`internet` and `allow` have only an HTTP proxy: {because}"))
+                .hint("see \"Network\" in docs/containers.md")
+        }
+    }
+}
+
 async fn try_containers(engine: &DockerEngine, duty: WorkerSetup) -> Result<Vec<Check>, EngineError> {
     let may_exchange = duty.exchanges;
     engine.begin(duty).await?;
     let mode = engine.exec_mode().await;
     let snapshots = snapshots(engine, may_exchange).await;
+    let network = if matches!(mode, Ok(ExecMode::Supervised)) {
+        network(engine).await
+    } else {
+        Check::new("network", CheckState::NotChecked, "`internet` and `allow` need a supervisor")
+    };
     engine.end().await;
     // Remove the exited test containers that killed `doctor` processes left behind.
     let is_doctors = |worker: &longshore_protocol::WorkerId| worker.as_str().starts_with(WORKER_PREFIX);
     if let Err(error) = engine.remove_dead(|worker, has_exited| has_exited && is_doctors(worker)).await {
         tracing::debug!(%error, "cannot remove the container left by a killed `longshore doctor`");
     }
-    Ok(vec![commands(mode?), snapshots])
+    Ok(vec![commands(mode?), snapshots, network])
 }

@@ -10,6 +10,7 @@ use bollard::models::{
 use bollard::query_parameters::CreateContainerOptionsBuilder;
 use longshore_engine::{ContainerSpec, EngineError};
 use longshore_protocol::job::{Network, Resources};
+use longshore_supervisor::network::OWN_ADDRESS;
 use uuid::Uuid;
 
 use super::devices;
@@ -166,6 +167,13 @@ pub(crate) fn own_network(mut body: ContainerCreateBody, network: Network, has_i
         let name = format!("c{}", &Uuid::new_v4().simple().to_string()[..11]);
         host.extra_hosts.get_or_insert_default().push(format!("{name}:127.0.0.1"));
         body.hostname = Some(name);
+    }
+    if network == Network::None {
+        // The worker's name server, which can be reached only while a command has `internet` or `allow`. The other two
+        // settings keep the host's search domains and options out.
+        host.dns = Some(vec![OWN_ADDRESS.to_string()]);
+        host.dns_search = Some(vec![".".to_owned()]);
+        host.dns_options = Some(vec!["ndots:1".to_owned()]);
     }
     let mode = match network {
         Network::None => "none",

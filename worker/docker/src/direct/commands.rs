@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use longshore_engine::{
-    BootTime, CommandSpec, Commands, ContainerName, EngineError, Extract, Extracted, Running, StepFile,
+    BootTime, CommandSpec, Commands, Connections, ContainerName, EngineError, Extract, Extracted, Running, StepFile,
 };
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::UnixListener;
 
 use super::{extract, inject, run};
 use crate::api::{Api, errors};
@@ -33,7 +32,7 @@ impl Commands for Direct {
         run::start(&self.0, container, &command.provided).await
     }
 
-    async fn connections(&self, _: &ContainerName) -> Result<UnixListener, EngineError> {
+    async fn connections(&self, _: &ContainerName) -> Result<Connections, EngineError> {
         Err(EngineError::CannotStart { reason: "a proxy needs a supervisor".to_owned(), exit: None })
     }
 

@@ -4,10 +4,9 @@
 use std::time::Duration;
 
 use longshore_engine::{
-    BootTime, CommandSpec, Commands, ContainerName, EngineError, Extract, Extracted, Running, StepFile,
+    BootTime, CommandSpec, Commands, Connections, ContainerName, EngineError, Extract, Extracted, Running, StepFile,
 };
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::UnixListener;
 
 use crate::{DockerEngine, recovery};
 
@@ -39,7 +38,7 @@ impl Commands for DockerEngine {
         in_its_way!(self.start(container, command))
     }
 
-    async fn connections(&self, container: &ContainerName) -> Result<UnixListener, EngineError> {
+    async fn connections(&self, container: &ContainerName) -> Result<Connections, EngineError> {
         in_its_way!(self.connections(container))
     }
 

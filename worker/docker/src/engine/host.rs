@@ -54,7 +54,7 @@ impl Host for DockerEngine {
         self.parts.next_load.end().await;
         // Stop the helper container that reads layers before removing the containers that hold network namespaces. Some
         // Engines can deadlock when several containers end at the same time.
-        self.parts.supervisors.end_resets().await;
+        self.parts.supervisors.end_helpers().await;
         let settle = Box::pin(recovery::settle(&self.parts, |worker| worker.as_str() == self.parts.api.worker()));
         if let ((), (), Err(error)) = tokio::join!(self.parts.namespaces.end(), self.parts.snapshots.end(), settle) {
             tracing::warn!(%error, "cannot sync the caches, so a reboot may drop them");

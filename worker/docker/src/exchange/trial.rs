@@ -4,18 +4,14 @@ use std::io::Cursor;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use bollard::models::ContainerCreateBody;
 use longshore_engine::{EngineError, ExecMode};
-use longshore_protocol::job::{Network, Resources};
 use longshore_supervisor::wire::MARKER;
 use tokio::time::Instant;
-use uuid::Uuid;
 
 use super::placeholder::{self, Subject};
 use crate::api::{QUESTION, errors, identity_of};
 use crate::containers;
 use crate::findings::{self, Findings};
-use crate::images::{EMPTY_IMAGE, ensure_empty_image};
 use crate::parts::{Parts, Trial};
 
 /// How often the worker asks whether its Engine has been upgraded. The question takes the Engine 25 ms.
@@ -73,17 +69,7 @@ async fn recall_or_try(parts: &Parts, engine: &str) -> Result<PathBuf, EngineErr
 }
 
 async fn run(parts: &Parts) -> Result<PathBuf, EngineError> {
-    // A restarted worker removes containers with such names.
-    let name = format!("longshore.{}.sync.{}", parts.api.worker(), Uuid::new_v4().simple());
-    let body = ContainerCreateBody {
-        image: Some(EMPTY_IMAGE.to_owned()),
-        host_config: Some(containers::host_config(&Resources::default())),
-        network_disabled: Some(parts.supervisors.runtime().is_none()),
-        ..Default::default()
-    };
-    ensure_empty_image(&parts.api).await?;
-    let body = containers::own_network(body, Network::None, false);
-    Box::pin(parts.supervisors.create(&name, body, None, Resources::default())).await?;
+    let name = Box::pin(parts.supervisors.create_for_trial()).await?;
     let tried = Box::pin(exchange_files_of(parts, &name)).await;
     parts.supervisors.end(&name).await;
     parts.supervisors.forget(&name).await;

@@ -59,8 +59,7 @@ struct Facts {
     id: String,
     process: Process,
     own: Sockets,
-    /// Whether the container's host name resolves inside the namespace. Earlier versions of Longshore did not ensure
-    /// that.
+    /// Whether the namespace's `/etc/resolv.conf` names the worker's name server, as it does since 0.4.0.
     resolves: bool,
 }
 
@@ -162,7 +161,7 @@ impl Holders {
 
     async fn facts(&self, name: &str) -> Result<Facts, EngineError> {
         let inspected = self.api.inspect(name).await?;
-        let resolves = inspected.host_config.and_then(|host| host.extra_hosts).is_some_and(|hosts| !hosts.is_empty());
+        let resolves = inspected.host_config.and_then(|host| host.dns).is_some_and(|servers| !servers.is_empty());
         let pid = inspected.state.and_then(|state| state.pid).and_then(|pid| u32::try_from(pid).ok()).unwrap_or(0);
         let unreadable = |error: std::io::Error| {
             let reason = format!("the network of {name}, process {pid}, cannot be looked at: {error}");

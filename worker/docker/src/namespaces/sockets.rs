@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use longshore_protocol::process::blocking;
+use longshore_supervisor::network::is_routed;
 use tokio::time::{Instant, sleep};
 
 /// How long to wait for a namespace to become empty before it is discarded. The kernel removes sockets shortly after
@@ -84,7 +85,11 @@ impl Process {
     /// Counts the sockets in the process's namespace. Fails if the socket tables cannot be read, or if they show
     /// sockets other than those of a supervisor and of the Engine. Does blocking I/O.
     fn sockets(self) -> io::Result<Sockets> {
-        let sockets = sockets(&directory(self.pid).join("net"))?;
+        let net = directory(self.pid).join("net");
+        if is_routed(&net)? {
+            return Err(io::Error::other("the namespace is still routed to a worker"));
+        }
+        let sockets = sockets(&net)?;
         // Check that the process is still alive, which proves that the socket tables just read were its own.
         if self.lives() { Ok(sockets) } else { Err(io::ErrorKind::NotFound.into()) }
     }

@@ -13,9 +13,9 @@ use super::errors::broken;
 use super::files::Files;
 use super::limits::limits_of;
 use super::link::Opening;
-use super::runtime;
 use super::start::{Begun, MOUNTED_AT};
 use super::supervisors::{ImageDefaults, Supervised, Supervisors};
+use super::{routing, runtime};
 use crate::containers::OOM_SCORE_OF_STEPS;
 
 impl Supervisors {
@@ -56,7 +56,8 @@ impl Supervisors {
         }
         let (connected, adopted) = self.take_over(begun, name, have).await?;
         let image = Arc::new(ImageDefaults::of(image.config.as_ref()).without_caches(Some(&host)));
-        let supervised = Supervised { image, resources, ..connected };
+        let routing = Arc::new(routing::found_at(connected.pid).await.into());
+        let supervised = Supervised { image, resources, routing, ..connected };
         self.containers().insert(name.to_owned(), supervised);
         Ok(adopted)
     }

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 use longshore_engine::{
-    BootTime, Calls, CommandSpec, Commands, ContainerName, EngineError, Extract, Extracted, Running, StepFile,
+    BootTime, Calls, CommandSpec, Commands, Connections, ContainerName, EngineError, Extract, Extracted, Running,
+    StepFile,
 };
 use longshore_supervisor::wire::{self, Guards, StartCommand};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::UnixListener;
 use tokio::time::timeout;
 
 use super::files::Files;
@@ -43,15 +43,21 @@ impl Commands for Supervisors {
         if command.argv.is_empty() {
             return Err(EngineError::CannotStart { reason: "an empty command".to_owned(), exit: None });
         }
+        if !command.provided.proxy {
+            self.unroute(container.as_str()).await?;
+        }
         let mut run = run_of(&supervised.image, command, &self.proxies);
         run.guards.processes = supervised.resources.pids.filter(|_| self.runtime().is_some());
         let call = supervised.link.call(|answer| Request::Start(Box::new(run), answer));
         timeout(START, call).await.unwrap_or(Err(EngineError::Slow { operation: "start", limit: START }))
     }
 
-    async fn connections(&self, container: &ContainerName) -> Result<UnixListener, EngineError> {
+    async fn connections(&self, container: &ContainerName) -> Result<Connections, EngineError> {
         self.require(container).await?;
-        self.begun()?.listen(container.as_str(), Files::listen_for_proxy).await
+        let proxy = self.begun()?.listen(container.as_str(), Files::listen_for_proxy).await?;
+        let routed = self.route(container.as_str()).await?;
+        let inward = self.opener(container.as_str()).await?;
+        Ok(Connections { proxy, routed, inward })
     }
 
     /// Extends the command's lease. The supervisor sends no response to this message.

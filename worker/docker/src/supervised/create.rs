@@ -8,12 +8,13 @@ use std::time::Duration;
 use bollard::Docker;
 use bollard::models::{ContainerCreateBody, HostConfig, ImageConfig, Mount, MountType};
 use longshore_engine::EngineError;
-use longshore_protocol::job::Resources;
+use longshore_protocol::job::{Network, Resources};
 use longshore_protocol::process::blocking;
 use longshore_supervisor::overlay::Overlay;
 use longshore_supervisor::wire::EXIT_PLACEHOLDER;
 use tokio::net::UnixListener;
 use tokio::sync::oneshot;
+use uuid::Uuid;
 
 use super::door::{Door, Proof};
 use super::errors::{broken, disk};
@@ -23,6 +24,7 @@ use super::runtime;
 use super::start::{Begun, MOUNTED_AT};
 use super::supervisors::{ImageDefaults, Supervised, Supervisors};
 use crate::containers::{self, layer_of};
+use crate::images::{EMPTY_IMAGE, ensure_empty_image};
 
 /// The supervisor's OOM score. The supervisor raises the score of everything that it starts, so the kernel kills the
 /// step's processes first. Even if the Engine cannot set this score, the supervisor is killed last, because it uses
@@ -51,6 +53,21 @@ impl Supervisors {
             }
             created => created,
         }
+    }
+
+    /// Creates an empty container in which a feature can be tried, and returns its name.
+    pub(crate) async fn create_for_trial(&self) -> Result<String, EngineError> {
+        // A restarted worker removes containers with such names.
+        let name = format!("longshore.{}.sync.{}", self.api.worker(), Uuid::new_v4().simple());
+        let body = ContainerCreateBody {
+            image: Some(EMPTY_IMAGE.to_owned()),
+            host_config: Some(containers::host_config(&Resources::default())),
+            network_disabled: Some(self.runtime().is_none()),
+            ..Default::default()
+        };
+        ensure_empty_image(&self.api).await?;
+        let body = containers::own_network(body, Network::None, false);
+        Box::pin(self.create(&name, body, None, Resources::default())).await.map(|()| name)
     }
 
     async fn create_once(
@@ -165,6 +182,8 @@ impl Supervisors {
             contents: None,
             baseline: None,
             extracting: Arc::default(),
+            opener: Arc::default(),
+            routing: Arc::default(),
         })
     }
 }

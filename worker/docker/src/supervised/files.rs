@@ -7,10 +7,10 @@
 //! DIR/*-ca.pem                 if the operator has CA certificates; linked into each container's directory
 //! DIR/c/<short>/sock           while a worker listens
 //! DIR/c/<short>/out            since the worker has first extracted files
-//! DIR/c/<short>/net            since a command has first had a proxy
+//! DIR/c/<short>/net, open      since a command has first had a proxy
 //! DIR/c/<short>/key            under another runtime, until the supervisor has read it
 //! DIR/c/<short>/originals      during a reset: the contents of the files that it puts back
-//! DIR/c/view/viewer            the program of the viewer, with its `sock`
+//! DIR/c/view/viewer            the program of the viewer, with its `sock`; the router has the same in `route`
 //! ```
 
 use std::collections::HashSet;
@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use longshore_protocol::tls;
-use longshore_supervisor::wire::{EXTRACT_SOCKET, HOST_CA_FILE, KEY_FILE, OPERATOR_CA_FILE, PROXY_SOCKET};
+use longshore_supervisor::wire::{EXTRACT_SOCKET, HOST_CA_FILE, KEY_FILE, OPEN_SOCKET, OPERATOR_CA_FILE, PROXY_SOCKET};
 use uuid::Uuid;
 
 /// The supervisor's static binary for this machine's architecture, built by `build.rs`.
@@ -34,7 +34,7 @@ static BINARY: &[u8] = include_bytes!(env!("LONGSHORE_SUPERVISOR"));
 /// whole binary at startup would add a megabyte to an idle worker's memory use.
 const NAME: &str = env!("LONGSHORE_SUPERVISOR_NAME");
 
-/// The static binary of the [viewer](super::viewer), also built by `build.rs`.
+/// The static binary of the [viewer](super::helper), also built by `build.rs`.
 static VIEWER: &[u8] = include_bytes!(env!("LONGSHORE_VIEWER"));
 
 /// The mode of the binary. Everybody can execute it, because in a user namespace a container's root is another user.
@@ -197,6 +197,11 @@ impl Files {
     /// Listens in a container's directory for the connections to a command's proxy. Does blocking I/O.
     pub(super) fn listen_for_proxy(&self, container: &str) -> io::Result<UnixListener> {
         self.bind(container, PROXY_SOCKET)
+    }
+
+    /// Listens in a container's directory for the sockets that its supervisor opens. Does blocking I/O.
+    pub(super) fn listen_for_sockets(&self, container: &str) -> io::Result<UnixListener> {
+        self.bind(container, OPEN_SOCKET)
     }
 
     /// Listens in a container's directory for the calls to a sandbox. Does blocking I/O.

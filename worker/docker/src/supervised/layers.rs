@@ -8,6 +8,7 @@ use longshore_engine::EngineError;
 use longshore_protocol::process::blocking;
 use longshore_supervisor::overlay::{LayerStore, Overlay, viewer};
 
+use super::helper::Role;
 use super::supervisors::Supervisors;
 use crate::api::errors;
 use crate::containers::layer_of;
@@ -22,7 +23,7 @@ impl Supervisors {
         let begun = self.begun()?;
         let store = if begun.duty.uses_viewer {
             self.viewer.want();
-            Box::pin(self.viewer.claim(&self.api, begun, home, viewer::claim_store)).await
+            Box::pin(self.viewer.claim(&self.api, begun, Role::Viewer(home), viewer::claim_store)).await
         } else {
             LayerStore::own()
         };

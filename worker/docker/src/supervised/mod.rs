@@ -3,10 +3,11 @@
 //! 1. [`files`] has its binary, and a directory for each container;
 //! 2. [`create`] makes a container perhaps under another [`runtime`], and waits for its supervisor;
 //! 3. [`commands`] runs commands in it, [`inject`] streams files to it and [`extract`] from it, [`clean`] prepares it
-//!    for the next command, [`reset`] for a sibling (with a [`viewer`], if the worker is not root), [`limits`] changes
+//!    for the next command, [`reset`] for a sibling (with a [`helper`], if the worker is not root), [`limits`] changes
 //!    its limits, and [`adopt`] takes it over after a restart of the worker;
 //! 4. [`supervisors`] knows all of these containers, and [`layers`] finds their directories;
-//! 5. [`link`] talks to one supervisor, which has come through its [`door`].
+//! 5. [`link`] talks to one supervisor, which has come through its [`door`];
+//! 6. [`routing`] leads a container's connections to the worker, through sockets from its [`opener`].
 //!
 //! Services and builds use the same binary as a [`wrapper`].
 
@@ -18,15 +19,17 @@ mod door;
 mod errors;
 mod extract;
 mod files;
+mod helper;
 mod inject;
 mod layers;
 mod limits;
 mod link;
+mod opener;
 mod reset;
+mod routing;
 mod runtime;
 mod start;
 mod supervisors;
-mod viewer;
 mod wrapper;
 
 pub(crate) use self::start::MOUNTED_AT;

@@ -16,6 +16,7 @@ use longshore_supervisor::wire::{FileTime, ORIGINALS_FILE, Undo};
 use parking_lot::Mutex;
 
 use super::files::create_private;
+use super::helper::Role;
 use super::supervisors::{Notes, Supervised, Supervisors};
 
 /// Why a container is not reset.
@@ -69,13 +70,6 @@ impl Supervisors {
         self.viewer.want();
     }
 
-    /// Removes the helper container that reads the Engine's layers. Called when the worker stops.
-    pub(crate) async fn end_resets(&self) {
-        if let Ok(begun) = self.begun() {
-            self.viewer.end(&self.api, begun).await;
-        }
-    }
-
     async fn take_baseline(&self, supervised: &Supervised) -> Result<Notes, Failure> {
         if let Some(runtime) = self.runtime() {
             return Err(Failure::Unfit(ContainerUse::Runtime, format!("it runs under {runtime}")));
@@ -88,7 +82,7 @@ impl Supervisors {
         // The future is boxed because it is large, and most workers need no helper container to read layers.
         let viewed = if needs_viewer {
             Some(
-                Box::pin(self.viewer.claim(&self.api, begun, overlay.home(), Viewed::claim))
+                Box::pin(self.viewer.claim(&self.api, begun, Role::Viewer(overlay.home()), Viewed::claim))
                     .await
                     .map_err(no_layers)?,
             )

@@ -10,17 +10,19 @@ use bollard::models::{HostConfig, ImageConfig};
 use longshore_engine::{ContainerName, EngineError, ExecMode, WorkerSetup};
 use longshore_protocol::job::Resources;
 use longshore_protocol::process::{blocking, watch};
+use longshore_supervisor::network::Listeners;
 use longshore_supervisor::overlay::viewer::Viewed;
 use longshore_supervisor::overlay::{Baseline, Overlay};
 use longshore_supervisor::wire::Contents;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, OnceCell};
 
 use super::errors::broken;
 use super::files::Files;
+use super::helper::Helper;
 use super::link::{Link, Request};
+use super::opener::Opener;
 use super::start::Begun;
-use super::viewer::Viewer;
 use crate::api::{Api, ProxyEnvironment};
 use crate::containers::{Ipv6, has_cache_at};
 
@@ -32,7 +34,10 @@ pub(crate) struct Supervisors {
     /// The proxy variables that every command gets.
     pub(super) proxies: Arc<ProxyEnvironment>,
     pub(super) ipv6: Arc<Ipv6>,
-    pub(super) viewer: Viewer,
+    pub(super) viewer: Helper,
+    pub(super) router: Helper,
+    /// Whether routing a network namespace has ever worked in this process.
+    pub(super) has_routed: AtomicBool,
     /// Wakes all waiters whenever the Engine has created a container, before that starts.
     pub(crate) created: Notify,
     begun: OnceLock<Begun>,
@@ -67,6 +72,19 @@ pub(super) struct Supervised {
     pub(super) baseline: Option<Arc<Mutex<Notes>>>,
     /// Held while files are extracted, because all extractions from a container use the same socket.
     pub(super) extracting: Arc<tokio::sync::Mutex<()>>,
+    /// Set when the worker first needs a socket in the container's network namespace.
+    pub(super) opener: Arc<OnceCell<Arc<Opener>>>,
+    pub(super) routing: Arc<tokio::sync::Mutex<Routing>>,
+}
+
+/// Whether a container's network namespace is routed to the worker.
+#[derive(Default)]
+pub(super) enum Routing {
+    #[default]
+    None,
+    /// The namespace may have some or all of the rules, but this process has no sockets in it.
+    Unserved,
+    Served(Listeners),
 }
 
 /// A container's baseline: the record of the files that a reset restores. Either the worker or its viewer container
@@ -124,7 +142,9 @@ impl Supervisors {
             api,
             proxies,
             ipv6,
-            viewer: Viewer::default(),
+            viewer: Helper::default(),
+            router: Helper::default(),
+            has_routed: AtomicBool::new(false),
             created: Notify::new(),
             begun: OnceLock::new(),
             way,
@@ -263,6 +283,15 @@ impl Supervisors {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::debug!(container, %error, "the supervisor is not connected: it will be killed"),
             Err(_) => tracing::debug!(container, "the supervisor does not end: it will be killed"),
+        }
+    }
+
+    /// Removes the helper containers. Called when the worker stops.
+    pub(crate) async fn end_helpers(&self) {
+        if let Ok(begun) = self.begun() {
+            for helper in [&self.viewer, &self.router] {
+                helper.end(&self.api, begun).await;
+            }
         }
     }
 

@@ -198,6 +198,27 @@ async fn one_container_at_a_time_has_a_namespace_and_the_next_finds_it_clean() {
     rig.clean().await;
 }
 
+#[tokio::test]
+async fn routes_outlive_the_worker_but_not_their_container() {
+    let mut rig = Rig::new().await;
+    let state = "ip route; ip -4 address";
+    let (first, holder) = rig.until_joined("a").await;
+    let before = rig.run(&first, state).await;
+    rig.engine.connections(&first).await.unwrap().routed.unwrap();
+    rig.engine.destroy(&first).await.unwrap();
+
+    let second = rig.create("a").await;
+    assert_eq!(rig.joined(&second).await, Some(holder));
+    assert_eq!(rig.run(&second, state).await, before);
+
+    rig.engine.clean(&second).await.unwrap();
+    rig.engine.connections(&second).await.unwrap().routed.unwrap();
+    rig.restart().await;
+    rig.engine.adopt(&second, Offsets::default()).await.unwrap();
+    assert_eq!(rig.run(&second, state).await, before, "a command without a network");
+    rig.clean().await;
+}
+
 /// A container that joins a namespace gets the host name of the container that holds it.
 #[tokio::test]
 async fn a_steps_own_name_resolves_and_ipv6_has_a_loopback_in_a_kept_namespace() {

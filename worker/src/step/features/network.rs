@@ -1,15 +1,11 @@
-//! Sets up the proxy for a step's outgoing connections, and writes notes about network access to the step's log.
-
-use std::sync::Arc;
+//! Serves a step's outgoing connections, and writes notes about network access to the step's log.
 
 use longshore_engine::{CommandSpec, Engine, PROXY_PORT};
-use longshore_protocol::features::Egress;
 use longshore_protocol::job::StepSpec;
 use longshore_protocol::{InfraStage, Outcome};
 use longshore_supervisor::mask::Masker;
-use tokio::net::UnixListener;
 
-use crate::egress::{self, Gate};
+use crate::egress::Server;
 use crate::state::context::Context;
 use crate::step::task::{End, Task};
 
@@ -34,49 +30,43 @@ const FAILED_LOOKUPS: [&str; 17] = [
     "network is unreachable",
 ];
 
-/// The worker's end of a step's proxy.
-pub(crate) struct Proxy {
-    listener: UnixListener,
-    gate: Arc<Gate>,
+/// Listens for the command's connections, if the step has `internet` or `allow`. They wait until they are served.
+pub(in crate::step) async fn open<E: Engine>(
+    context: &Context<E>,
+    task: &mut Task,
+) -> Result<Option<Box<Server>>, End> {
+    let Some(wanted) = task.job.spec.features.egress.clone() else { return Ok(None) };
+    let server = Box::pin(Server::open(&context.engine, task.workspace.container(), wanted, &context.config.egress));
+    let failed = |error| End { may_still_run: true, ..End::infra(InfraStage::Exec, format!("its network: {error}")) };
+    let server = server.await.map_err(failed)?;
+    task.why_unrouted = server.why_unrouted();
+    Ok(Some(server))
 }
 
-impl Proxy {
-    /// Opens the proxy's socket, if the step has a proxy. Connections wait until they are [served](Self::serve).
-    pub(in crate::step) async fn open<E: Engine>(context: &Context<E>, task: &Task) -> Result<Option<Self>, End> {
-        let Some(wanted) = task.job.spec.features.egress.clone() else { return Ok(None) };
-        let listener = Box::pin(context.engine.connections(task.workspace.container())).await;
-        let failed = |error| End { may_still_run: true, ..End::infra(InfraStage::Exec, format!("its proxy: {error}")) };
-        let gate = Arc::new(Gate::new(wanted, context.config.egress.clone(), &context.engine.proxies()));
-        Ok(Some(Self { listener: listener.map_err(failed)?, gate }))
+pub(in crate::step) async fn serve(server: Option<&mut Server>) -> ! {
+    match server {
+        Some(server) => Box::pin(server.serve()).await,
+        None => std::future::pending().await,
     }
+}
 
-    /// Replaces the list of destinations that the step is allowed to reach.
-    pub(super) fn allow(&self, wanted: Egress) {
-        self.gate.allow(wanted);
+/// Records which hosts the command reached and which were refused. Call when the command has ended. The host names
+/// could contain its secrets, so they are masked.
+pub(in crate::step) async fn close(mut server: Box<Server>, task: &mut Task, has_ended_by_itself: bool) {
+    // P18: nothing more is sent for a command that was stopped.
+    if has_ended_by_itself {
+        server.flush().await;
     }
-
-    pub(in crate::step) async fn serve(proxy: Option<&Self>) -> ! {
-        match proxy {
-            Some(Self { listener, gate }) => Box::pin(egress::serve(listener, gate)).await,
-            None => std::future::pending().await,
-        }
-    }
-
-    /// Records which hosts the command reached and which were refused. Call when the command has ended. The host names
-    /// could contain its secrets, so they are masked.
-    pub(in crate::step) async fn close(self, task: &mut Task) {
-        let seen = self.gate.seen();
-        // Host names have been converted to lower case, so mask the lower-case form of each secret too.
-        let secrets: Vec<_> = task.secrets.iter().flat_map(|it| [it.value.clone(), it.value.to_lowercase()]).collect();
-        let mut masker = Masker::new(secrets.iter().map(String::as_str));
-        let mut mask = |text: &str| {
-            String::from_utf8_lossy(&[masker.push(text.as_bytes()), masker.finish()].concat()).into_owned()
-        };
-        task.observed.reached = seen.reached.iter().map(|host| mask(host)).collect();
-        for (host, reason) in seen.refused {
-            task.observed.refused.push(mask(&host));
-            task.note(&mask(&reason)).await;
-        }
+    let seen = server.close().await;
+    // Host names have been converted to lower case, so mask the lower-case form of each secret too.
+    let secrets: Vec<_> = task.secrets.iter().flat_map(|it| [it.value.clone(), it.value.to_lowercase()]).collect();
+    let mut masker = Masker::new(secrets.iter().map(String::as_str));
+    let mut mask =
+        |text: &str| String::from_utf8_lossy(&[masker.push(text.as_bytes()), masker.finish()].concat()).into_owned();
+    task.observed.reached = seen.reached.iter().map(|host| mask(host)).collect();
+    for (host, reason) in seen.refused {
+        task.observed.refused.push(mask(&host));
+        task.note(&mask(&reason)).await;
     }
 }
 
@@ -88,7 +78,7 @@ pub(super) fn give(mut command: CommandSpec, spec: &StepSpec) -> CommandSpec {
     }
     let proxy = format!("http://127.0.0.1:{PROXY_PORT}");
     let services = spec.features.services.iter().map(|service| service.name.as_str());
-    let direct = ["localhost", "127.0.0.1", "::1"].into_iter().chain(services).collect::<Vec<_>>().join(",");
+    let direct = ["localhost", "127.0.0.1", "::1", "0.0.0.0"].into_iter().chain(services).collect::<Vec<_>>().join(",");
     for (name, value) in [("http_proxy", &proxy), ("https_proxy", &proxy), ("all_proxy", &proxy), ("no_proxy", &direct)]
     {
         command.env.extend([name.to_owned(), name.to_uppercase()].map(|name| (name, value.clone())));
@@ -106,9 +96,8 @@ pub(super) async fn explain_failure(task: &mut Task, outcome: &Outcome) {
     if !has_failed || !task.observed.refused.is_empty() || !names_a_failed_lookup(task.spool.tail()) {
         return;
     }
-    if task.job.spec.features.egress.is_some() {
-        task.note("this step reaches other hosts only through $HTTPS_PROXY; a program that ignores it has no network")
-            .await;
+    if let Some(why) = task.why_unrouted.take() {
+        task.note(&format!("a program that ignores $HTTPS_PROXY has no network on this worker, because {why}")).await;
     } else if !task.job.spec.has_network() {
         task.note("this step has no network; if it needs one, write `network: internet` or `network: bridge`").await;
     }

@@ -9,7 +9,8 @@ use longshore_protocol::job::StepSpec;
 use longshore_protocol::process::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::network::Proxy;
+use super::network;
+use crate::egress::Server;
 use crate::state::context::Context;
 use crate::state::sandboxes::Served;
 use crate::state::stop::{Stop, StopReason};
@@ -39,28 +40,35 @@ pub(in crate::step) async fn open<E: Engine>(context: &Context<E>, task: &Task) 
         container,
         calls: calls.into(),
         reach: watch::Sender::new(None),
+        has_network: task.job.spec.features.egress.is_some().into(),
+        later_server: None.into(),
         ended: CancellationToken::new(),
     })))
 }
 
-/// Serves the sandbox's proxy with the coordinator's current rules, which may allow less than the job did. Until those
-/// rules arrive, the sandbox can reach nothing. Returns when the worker stops and leaves the sandbox running.
+/// Serves the sandbox's network with the coordinator's current rules, which may allow less than the job did. Until those
+/// rules arrive, its connections wait. Returns when the worker stops and leaves the sandbox running.
 pub(in crate::step) async fn attend<E: Engine>(
     context: &Context<E>,
     served: &Served,
-    proxy: Option<&Proxy>,
+    server: &mut Option<Box<Server>>,
     stop: Stop,
 ) {
     let mut reach = served.reach.subscribe();
     let serve = async {
         loop {
-            let egress = reach.borrow_and_update().as_ref().and_then(|reach| reach.egress.clone());
-            proxy.inspect(|proxy| proxy.allow(egress.unwrap_or(Egress::Allow(Vec::new()))));
-            // A change of the rules closes all open connections.
+            let rules = reach.borrow_and_update().clone();
+            if let Some(later) = served.later_server.lock().take() {
+                *server = Some(later);
+            }
+            let server = server.as_deref_mut().zip(rules).map(|(server, rules)| {
+                server.allow(rules.egress.unwrap_or(Egress::Allow(Vec::new())));
+                server
+            });
             tokio::select! {
                 biased;
                 _ = reach.changed() => {}
-                never = Proxy::serve(proxy) => never,
+                never = network::serve(server) => never,
             }
         }
     };

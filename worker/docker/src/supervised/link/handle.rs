@@ -8,7 +8,7 @@ use longshore_engine::BootTime;
 use longshore_engine::{Adopted, EngineError, Running};
 use longshore_protocol::output::Offsets;
 use longshore_supervisor::extraction::Extract;
-use longshore_supervisor::wire::{Clean, Cleaned, Inject, StartCommand};
+use longshore_supervisor::wire::{Clean, Cleaned, Inject, Open, StartCommand};
 use tokio::sync::{mpsc, oneshot};
 
 /// The capacity of the queue of requests to a supervisor. It is small because callers send one request at a time,
@@ -35,6 +35,8 @@ pub(in super::super) enum Request {
     /// Asks for a tar of output files. The answer comes when the request has been queued for the supervisor. The tar
     /// arrives through a separate connection.
     Extract(Extract, Answer<()>),
+    /// Asks for sockets, which arrive through a separate connection. The answer is whether the supervisor supports that.
+    Open(Open, Answer<bool>),
     /// Tells the supervisor to exit. The answer comes when the connection has ended.
     End(Answer<()>),
 }

@@ -24,6 +24,7 @@ impl Task {
         self.provides = hello.provides;
         self.guards = hello.guards;
         self.sandboxes = hello.sandboxes;
+        self.opens = hello.opens;
         let orphan_ms = u64::try_from(self.identity.orphan.as_millis()).unwrap_or(u64::MAX);
         self.send(&ToSupervisor::Hello(WorkerHello { version: VERSION, orphan_ms }));
         match self.opening.take() {

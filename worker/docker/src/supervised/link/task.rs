@@ -37,6 +37,7 @@ pub(in super::super) fn open(identity: Identity, door: Door, opening: Opening, l
     link
 }
 
+#[expect(clippy::struct_excessive_bools, reason = "independent features of the supervisor")]
 pub(super) struct Task {
     pub(super) identity: Identity,
     door: Door,
@@ -49,6 +50,7 @@ pub(super) struct Task {
     pub(super) provides: bool,
     pub(super) guards: bool,
     pub(super) sandboxes: bool,
+    pub(super) opens: bool,
     pub(super) command: Option<Command>,
     /// P18: the deadline of the command's lease after its latest extension.
     extended: Option<BootTime>,
@@ -85,6 +87,7 @@ impl Task {
             opening: Some(opening),
             provides: false,
             sandboxes: false,
+            opens: false,
             guards: false,
             command: None,
             extended: None,
@@ -229,6 +232,11 @@ impl Task {
             Request::InjectData(bytes) => self.inject_data(&bytes),
             Request::InjectEnd => self.send(&ToSupervisor::InjectEnd),
             Request::Extract(extract, answer) => drop(answer.send(self.extract(extract))),
+            Request::Open(open, answer) => {
+                self.send(&ToSupervisor::Open(open));
+                let sent = self.is_greeted().then_some(self.opens);
+                let _ = answer.send(sent.ok_or_else(|| self.broken("its supervisor is not connected")));
+            }
             Request::End(answer) => {
                 if self.connection.is_some() {
                     self.send(&ToSupervisor::End);

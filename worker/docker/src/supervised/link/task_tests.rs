@@ -64,6 +64,7 @@ impl Rig {
                 clean: true,
                 provides: false,
                 sandboxes: false,
+                opens: false,
             }))
             .await;
         assert!(matches!(supervisor.receive().await, ToSupervisor::Hello(hello) if hello.orphan_ms == 600_000));
@@ -281,6 +282,7 @@ async fn a_supervisor_of_another_version_is_an_error() {
         provides: true,
         guards: true,
         sandboxes: true,
+        opens: true,
     };
     supervisor.send(FromSupervisor::Hello(hello)).await;
     assert!(opened.await.unwrap().unwrap_err().to_string().contains("version"));

@@ -1,0 +1,219 @@
+//! A helper is a container with rights that the worker lacks. No step runs in it.
+
+use std::io;
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bollard::models::{ContainerCreateBody, HostConfig, Mount, MountBindOptions, MountType};
+use bollard::query_parameters::WaitContainerOptionsBuilder;
+use futures_util::StreamExt as _;
+use longshore_engine::EngineError;
+use longshore_protocol::job::Resources;
+use longshore_protocol::process::blocking;
+use tokio::net::UnixListener;
+use tokio::sync::Mutex;
+use tokio::time::{Instant, timeout};
+
+use super::errors::broken;
+use super::files::Files;
+use super::start::{Begun, MOUNTED_AT};
+use crate::api::Api;
+use crate::containers;
+use crate::images::{EMPTY_IMAGE, ensure_empty_image};
+
+/// The viewer needs these capabilities to read files of any owner, and the overlay's `trusted.` attributes.
+const CAPABILITIES: [&str; 2] = ["DAC_OVERRIDE", "SYS_ADMIN"];
+
+/// A layer from another host can have files of any owner, mode and type.
+const CAPABILITIES_TO_EXCHANGE: [&str; 5] = ["CHOWN", "FOWNER", "FSETID", "MKNOD", "SETFCAP"];
+
+/// The timeout for the helper to connect. The helper connects within a millisecond, or within seconds on a host that is
+/// swapping. A step is waiting meanwhile.
+const CONNECT: Duration = Duration::from_secs(5);
+
+/// The timeout for a response from the helper container. Comparing a container's files reads a few MiB at most, so a
+/// helper that is silent for this long is frozen.
+const ANSWER: Duration = Duration::from_secs(30);
+
+/// The minimum time between a failed start of the helper and the next try. An Engine that refuses a helper is likely to
+/// do so again, and each try delays a step.
+const RETRY: Duration = Duration::from_mins(1);
+
+/// How long to wait for the helper to exit before it is killed. Normally it exits as soon as its socket closes, and the
+/// Engine removes it.
+const END: Duration = Duration::from_secs(2);
+
+#[derive(Clone, Copy)]
+pub(super) enum Role<'a> {
+    /// `longshore.<worker>.view` reads and exchanges the layers in this directory
+    /// (`docs/internals/decisions/siblings.md`).
+    Viewer(&'a Path),
+    /// `longshore.<worker>.route` changes the network namespaces whose sockets the worker passes to it.
+    Router,
+}
+
+#[derive(Default)]
+pub(super) struct Helper {
+    /// The container's name, from its first start.
+    name: OnceLock<String>,
+    /// Whether the helper is worth starting, which takes as long as starting a step's container.
+    is_wanted: AtomicBool,
+    state: Mutex<HelperState>,
+}
+
+#[derive(Default)]
+enum HelperState {
+    #[default]
+    Unstarted,
+    Running(Running),
+    /// The helper's last start was cancelled, and may have left its container.
+    Interrupted,
+    /// The helper's last start failed at this time.
+    Failed(Instant),
+    /// The worker has stopped.
+    Ended,
+}
+
+struct Running {
+    listener: UnixListener,
+    /// The helper's process id on the host.
+    pid: i32,
+}
+
+impl Helper {
+    pub(super) fn want(&self) {
+        self.is_wanted.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns a connection to the helper, which `open` dedicates to a baseline or to a call.
+    /// Starts the helper if it is not running. `role` must be the same in every call.
+    pub(super) async fn claim<T>(
+        &self,
+        api: &Api,
+        begun: &Begun,
+        role: Role<'_>,
+        open: fn(UnixStream) -> io::Result<T>,
+    ) -> io::Result<T> {
+        if !self.is_wanted.load(Ordering::Relaxed) {
+            return Err(io::Error::other("no sibling has needed a viewer of the layers yet"));
+        }
+        let mut state = self.state.lock().await;
+        match &*state {
+            HelperState::Running(running) => match running.accept().await.and_then(open) {
+                Ok(claimed) => return Ok(claimed),
+                // The helper has ended, for example because the Engine restarted, so start a new one below.
+                Err(error) => tracing::debug!(%error, "the helper has ended"),
+            },
+            HelperState::Unstarted | HelperState::Interrupted => {}
+            HelperState::Failed(at) if at.elapsed() > RETRY => {}
+            HelperState::Failed(_) | HelperState::Ended => {
+                return Err(io::Error::other("the helper container is not running"));
+            }
+        }
+        *state = HelperState::Interrupted;
+        let kind = if matches!(role, Role::Router) { "route" } else { "view" };
+        let name = self.name.get_or_init(|| format!("longshore.{}.{kind}", begun.duty.worker));
+        let started = async {
+            let running = start(api, begun, name, role).await.map_err(io::Error::other)?;
+            let claimed = running.accept().await.and_then(open)?;
+            *state = HelperState::Running(running);
+            Ok(claimed)
+        };
+        let started = started.await;
+        started.inspect_err(|error: &io::Error| {
+            *state = HelperState::Failed(Instant::now());
+            tracing::info!(container = name, %error, "a helper container does not start; see `longshore doctor`");
+        })
+    }
+
+    /// Removes the helper, and starts none from now on.
+    pub(super) async fn end(&self, api: &Api, begun: &Begun) {
+        let mut state = self.state.lock().await;
+        // Replacing the state closes the helper's socket.
+        if matches!(std::mem::replace(&mut *state, HelperState::Ended), HelperState::Unstarted | HelperState::Ended) {
+            return;
+        }
+        let Some(name) = self.name.get().cloned() else { return };
+        // Wait for the helper to exit by itself first, because Docker 20.10 fails to kill a container that is just
+        // ending.
+        let options = WaitContainerOptionsBuilder::new().condition("removed").build();
+        drop(timeout(END, api.client().wait_container(&name, Some(options)).next()).await);
+        if let Err(error) = containers::remove(api, &name).await {
+            tracing::warn!(container = name, %error, "cannot remove the helper container");
+        }
+        let files = Arc::clone(&begun.files);
+        if let Err(error) = blocking(move || files.remove_dir(&name)).await {
+            tracing::debug!(%error, "cannot remove the directory of the helper container");
+        }
+    }
+}
+
+impl Running {
+    async fn accept(&self) -> io::Result<UnixStream> {
+        let accept = async {
+            loop {
+                let (stream, _) = self.listener.accept().await?;
+                // Check that the peer is the helper process. Any user can connect to this socket, and the data that
+                // arrives on it is written into containers.
+                if stream.peer_cred()?.pid() == Some(self.pid) {
+                    return stream.into_std();
+                }
+            }
+        };
+        let stream = timeout(CONNECT, accept).await??;
+        stream.set_nonblocking(false)?;
+        stream.set_read_timeout(Some(ANSWER))?;
+        stream.set_write_timeout(Some(ANSWER))?;
+        Ok(stream)
+    }
+}
+
+async fn start(api: &Api, begun: &Begun, name: &str, role: Role<'_>) -> Result<Running, EngineError> {
+    // Remove any earlier helper container, which might still be ending or might never have started.
+    containers::remove(api, name).await?;
+    ensure_empty_image(api).await?;
+    let listener = begun.listen(name, Files::install_viewer).await?;
+    containers::create(api, name, body(&begun.files.dir(name), role, begun.duty.exchanges)).await?;
+    containers::start(api, name).await?;
+    let pid = api.inspect(name).await?.state.and_then(|state| i32::try_from(state.pid?).ok());
+    let pid = pid.filter(|pid| *pid > 0).ok_or_else(|| broken(name, "it ended at once"))?;
+    Ok(Running { listener, pid })
+}
+
+fn body(own: &Path, role: Role<'_>, exchanges: bool) -> ContainerCreateBody {
+    let mount = |source: &Path, target: &Path| Mount {
+        typ: Some(MountType::BIND),
+        source: Some(source.display().to_string()),
+        target: Some(target.display().to_string()),
+        read_only: Some(true),
+        // Mount the layers without their submounts. The submounts are the root file systems of running containers, and
+        // the helper must not prevent them from being unmounted.
+        bind_options: Some(MountBindOptions { non_recursive: Some(true), ..Default::default() }),
+        ..Default::default()
+    };
+    let mut mounts = vec![mount(own, Path::new(MOUNTED_AT))];
+    let capabilities = match role {
+        Role::Router => vec!["NET_ADMIN"],
+        Role::Viewer(layers) => {
+            mounts.push(Mount { read_only: Some(!exchanges), ..mount(layers, layers) });
+            CAPABILITIES.into_iter().chain(CAPABILITIES_TO_EXCHANGE.into_iter().filter(|_| exchanges)).collect()
+        }
+    };
+    ContainerCreateBody {
+        image: Some(EMPTY_IMAGE.to_owned()),
+        entrypoint: Some(["viewer", "sock"].map(|file| format!("{MOUNTED_AT}/{file}")).to_vec()),
+        network_disabled: Some(true), // skips the Engine's network setup
+        host_config: Some(HostConfig {
+            mounts: Some(mounts),
+            cap_add: Some(capabilities.into_iter().map(str::to_owned).collect()),
+            network_mode: Some("none".to_owned()),
+            readonly_rootfs: Some(true),
+            auto_remove: Some(true), // removes the helper even if the worker is killed
+            ..containers::host_config(&Resources::default())
+        }),
+        ..Default::default()
+    }
+}
