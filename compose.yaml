@@ -34,6 +34,7 @@ x-worker: &worker
     # Without a value: only if .env has them.
     LONGSHORE_DEFAULT_LIMITS:
     LONGSHORE_MAX_LIMITS:
+    LONGSHORE_MEMORY_HEADROOM:
     LONGSHORE_NETWORK_ALLOW:
     LONGSHORE_NETWORK_DENY:
     LONGSHORE_PULL:

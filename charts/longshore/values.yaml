@@ -140,6 +140,8 @@ pools:
     defaultLimits: {}
     # The highest limits that a step may ask for, in the same format as `defaultLimits`.
     maxLimits: {}
+    # A step is killed only at this multiple of the memory that it asks for.
+    memoryHeadroom: 1
     # Private hosts that steps with `network: internet` or `allow` may reach, such as a package mirror: a list of
     # `NAME[:PORT]`, `ADDRESS[:PORT]` or `ADDRESS/BITS`.
     networkAllow: []

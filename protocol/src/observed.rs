@@ -17,8 +17,8 @@ pub struct Observed {
     /// The limits that the attempt's command hit, even if the command survived.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub limits: Vec<LimitHit>,
-    /// Whether the host ran out of memory and the kernel killed one of the command's processes. This applies only to
-    /// commands that have no memory limit.
+    /// Whether the host ran out of memory and the kernel killed one of the command's processes. The command had no
+    /// memory limit, or was below it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub hit_host_memory: bool,
     /// The first 50 hosts that the attempt reached through its worker's proxy, as `name:port`.

@@ -14,6 +14,8 @@ struct Counter {
 
 const OOM_KILLS: Counter =
     Counter { controller: "memory", files: ["memory.oom_control", "memory.events"], line: "oom_kill" };
+/// Only cgroup v2 has this line.
+const OWN_OOMS: Counter = Counter { line: "oom", ..OOM_KILLS };
 const FAILED_FORKS: Counter = Counter { controller: "pids", files: ["pids.events"; 2], line: "max" };
 const THROTTLED: Counter = Counter { controller: "cpu", files: ["cpu.stat"; 2], line: "nr_throttled" };
 
@@ -31,6 +33,8 @@ pub(crate) struct Counts {
     /// The number of OOM kills. The kernel increments the counter before it kills, so the count is up to date by the
     /// time a killed process is reaped.
     pub(crate) oom_kills: u64,
+    /// How often the container has run out of memory at its own limit, if the kernel counts that.
+    own_ooms: Option<u64>,
     pub(crate) failed_forks: u64,
     /// The number of scheduler periods in which the container was throttled for using up its CPU quota.
     pub(crate) throttled: u64,
@@ -48,6 +52,7 @@ impl Groups {
         let read = |counter: &Counter, path: Option<&Path>| path.and_then(|path| counter.read(path)).unwrap_or(0);
         Counts {
             oom_kills: self.oom_kills(),
+            own_ooms: self.own_ooms(),
             failed_forks: read(&FAILED_FORKS, self.pids.as_deref()),
             throttled: read(&THROTTLED, self.cpu.as_deref()),
         }
@@ -56,6 +61,22 @@ impl Groups {
     /// Reads only the number of OOM kills, which is one of the [`counts`](Self::counts).
     pub(crate) fn oom_kills(&self) -> u64 {
         self.memory.as_deref().and_then(|path| OOM_KILLS.read(path)).unwrap_or(0)
+    }
+
+    /// Whether the container has certainly not run into its own memory limit since `before`.
+    pub(crate) fn stayed_below_memory_limit(&self, before: Counts) -> bool {
+        if before.own_ooms.is_some() {
+            return self.own_ooms() == before.own_ooms;
+        }
+        // cgroup v1 has only the container's highest usage, which a failed allocation leaves a little below the limit.
+        let read =
+            |name| fs::read_to_string(self.memory.as_deref()?.with_file_name(name)).ok()?.trim().parse::<u64>().ok();
+        let highest = read("memory.max_usage_in_bytes").max(read("memory.memsw.max_usage_in_bytes"));
+        highest.zip(read("memory.limit_in_bytes")).is_some_and(|(highest, limit)| highest < limit / 10 * 9)
+    }
+
+    fn own_ooms(&self) -> Option<u64> {
+        OWN_OOMS.read(self.memory.as_deref()?)
     }
 
     pub(crate) fn knows_memory(&self) -> bool {

@@ -26,6 +26,8 @@ pub struct HostLimits {
     pub default: Limits,
     /// A step or service that asks for more than these limits is refused.
     pub max: Limits,
+    /// A container is killed only at this multiple of the memory that it asks for, or at the maximum.
+    pub memory_headroom: Option<f64>,
 }
 
 impl Limits {
@@ -80,15 +82,25 @@ impl HostLimits {
         self
     }
 
-    /// Fills in the limits that a step and its services have not set.
+    /// Fills in the limits that a step and its services have not set, and adds the headroom. Call this only once.
     pub(crate) fn fill(&self, step: &mut StepSpec) {
         let asked = Size::of(step);
-        let filled = |limits: Limits| limits.or(self.default).or(self.max);
+        let filled = |mut limits: Limits| {
+            limits.resources.memory_bytes = limits.resources.memory_bytes.map(|bytes| self.with_headroom(bytes));
+            limits.or(self.default).or(self.max)
+        };
         Limits { resources: step.resources, disk_bytes: step.features.disk_bytes } = filled(Limits::of(step));
         for service in &mut step.features.services {
             service.resources = filled(Limits { resources: service.resources, disk_bytes: None }).resources;
         }
         step.features.own_size = (Size::of(step) != asked).then(|| Box::new(asked));
+    }
+
+    /// A request above the maximum stays as it is, so that it is refused.
+    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the factor is positive")]
+    fn with_headroom(&self, asked: u64) -> u64 {
+        let raised = self.memory_headroom.map_or(asked, |factor| (asked as f64 * factor) as u64);
+        raised.min(self.max.resources.memory_bytes.unwrap_or(u64::MAX)).max(asked)
     }
 
     /// If a step or one of its services asks for more than the maximum, returns a message for the step's author.

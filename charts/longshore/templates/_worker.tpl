@@ -83,6 +83,9 @@ spec:
         {{- with $pool.maxLimits }}
         - --max-limits={{ include "longshore.limits" . }}
         {{- end }}
+        {{- if gt (float64 $pool.memoryHeadroom) 1.0 }}
+        - --memory-headroom={{ $pool.memoryHeadroom }}
+        {{- end }}
         {{- with $pool.networkAllow }}
         - {{ join "," . | printf "--network-allow=%s" | quote }}
         {{- end }}

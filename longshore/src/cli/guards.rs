@@ -24,6 +24,10 @@ pub(crate) struct GuardArgs {
     #[arg(long, env = "LONGSHORE_MAX_LIMITS", value_name = "LIMITS", value_parser = limits)]
     max_limits: Option<Limits>,
 
+    /// Kill a step, service or sandbox only at this multiple of the memory that it asks for [default: 1]
+    #[arg(long, env = "LONGSHORE_MEMORY_HEADROOM", value_name = "FACTOR", value_parser = headroom)]
+    memory_headroom: Option<f64>,
+
     /// Non-public hosts that steps with `network: internet` or `allow` may reach: NAME[:PORT], ADDRESS[:PORT] or
     /// ADDRESS/BITS, separated by commas
     #[arg(long, env = "LONGSHORE_NETWORK_ALLOW", value_name = "HOSTS", value_parser = destinations)]
@@ -60,7 +64,8 @@ impl GuardArgs {
         // as many. A runtime such as gVisor uses two host tasks for each process in the container, plus some tasks for
         // itself.
         let shares = config.slots.saturating_mul(if runtime.is_some() { 3 } else { 1 });
-        Ok(Config { limits: HostLimits { default, max }.with_share_of_pids(shares), egress, runtime, ..config })
+        let limits = HostLimits { default, max, memory_headroom: self.memory_headroom }.with_share_of_pids(shares);
+        Ok(Config { limits, egress, runtime, ..config })
     }
 }
 
@@ -78,6 +83,11 @@ fn parts(text: &str) -> impl Iterator<Item = &str> {
 
 fn destinations(text: &str) -> Result<Destinations, String> {
     parts(text).map(str::parse).collect()
+}
+
+fn headroom(text: &str) -> Result<f64, &'static str> {
+    let factor = if text.is_empty() { Some(1.0) } else { text.trim().parse().ok() };
+    factor.filter(|factor| (1.0..=100.0).contains(factor)).ok_or("write a number from 1 to 100, such as 1.5 or 3")
 }
 
 fn limits(text: &str) -> Result<Limits, String> {

@@ -57,8 +57,10 @@ impl Watch {
         let before = self.before;
         let now = groups.counts();
         let grew = |count: fn(Counts) -> u64| count(now).saturating_sub(count(before));
+        let memory = grew(|counts| counts.oom_kills) > 0;
         Hit {
-            memory: grew(|counts| counts.oom_kills) > 0,
+            memory,
+            host_memory: memory && groups.stayed_below_memory_limit(before),
             cpus: grew(|counts| counts.throttled) >= THROTTLED_MIN,
             pids: self.hit.pids || grew(|counts| counts.failed_forks) > 0,
             disk: self.hit.disk || self.disk.is_over_at_the_end(),

@@ -54,6 +54,8 @@ impl Guards {
 pub struct Hit {
     /// The kernel killed a process for lack of memory.
     pub memory: bool,
+    /// The host lacked that memory, while the container was below its own limit.
+    pub host_memory: bool,
     /// The command hit its CPU limit: the kernel throttled it in at least ten scheduler periods.
     pub cpus: bool,
     /// The command could not create a process, or had more than [`Guards::processes`].

@@ -58,6 +58,7 @@ spec:
         - --slots=8
         - --default-limits=cpus=0.5,memory=2GiB
         - --max-limits=cpus=4,disk=10GiB,memory=8GiB,pids=1000000
+        - --memory-headroom=1.5
         - --network-allow=mirror.internal:443,10.1.0.0/16
         - --network-deny=*.example.org,2001:db8::/32
         - --runtime=runsc

@@ -7,6 +7,7 @@ pools:
   - name: untrusted
     slots: 8
     defaultLimits: {memory: 2GiB, cpus: 0.5}
+    memoryHeadroom: 1.5
     maxLimits: {memory: 8GiB, cpus: 4, pids: 1000000, disk: 10GiB}
     networkAllow: ["mirror.internal:443", 10.1.0.0/16]
     networkDeny: ["*.example.org", "2001:db8::/32"]

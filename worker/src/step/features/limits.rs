@@ -5,7 +5,7 @@ use longshore_engine::{Engine, Hit};
 use longshore_protocol::observed::{LimitHit, LimitKind};
 use longshore_protocol::{InfraStage, Outcome};
 
-use crate::limits::Limits;
+use crate::limits::{Limits, size_of};
 use crate::state::context::Context;
 use crate::step::task::{End, Task};
 
@@ -18,7 +18,8 @@ pub(in crate::step) async fn report(task: &mut Task, hit: Hit, end: End) -> End 
         (hit.pids, LimitKind::Pids, "the command wanted more processes and threads"),
         (hit.disk, LimitKind::Disk, "the command wrote too much"),
     ];
-    let limits = Limits::of(&task.job.spec);
+    let mut limits = Limits::of(&task.job.spec);
+    limits.resources.memory_bytes.take_if(|_| hit.host_memory);
     let mut last = None;
     task.observed.hit_host_memory = hit.memory && limits.get(LimitKind::Memory).is_none();
     for (_, kind, what) in all.into_iter().filter(|(is_hit, ..)| *is_hit) {
@@ -42,6 +43,17 @@ pub(in crate::step) async fn report(task: &mut Task, hit: Hit, end: End) -> End 
             End { outcome: Outcome::infra(InfraStage::Exec, "the command had nearly filled its host's disk"), ..end }
         }
     }
+}
+
+/// Has the fleet retry a step that did not get the memory that it had reserved. Memory beyond that is not promised, so
+/// a step that leaks still fails.
+pub(in crate::step) fn unless_host_lacked_memory(task: &Task, hit: Hit, peak_bytes: Option<u64>, end: End) -> End {
+    let was_modest = peak_bytes.is_some_and(|peak| peak < size_of(&task.job.spec).memory_bytes);
+    if !(hit.host_memory && was_modest && end.outcome == Outcome::OomKilled) {
+        return end;
+    }
+    let reason = "the host ran out of memory while the command used less than its `memory`";
+    End { outcome: Outcome::infra(InfraStage::Exec, reason), ..end }
 }
 
 /// Turns a failure into an `infra` outcome if the host's disk had no free bytes or inodes, so that the fleet retries
