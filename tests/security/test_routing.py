@@ -121,6 +121,16 @@ def test_the_next_step_inherits_nothing(run, longshore, world, rights):
     assert len(world.requests().splitlines()) == 2
 
 
+@pytest.mark.short
+def test_rows_share_containers(run, world):
+    """Containers stay reusable | 40 rows that each download a file, and name their container's start"""
+    script = "curl -f http://packages.test/hello?$(cut -d' ' -f22 /proc/1/stat)"
+    rows = {"name": "rows", "from": "s", "for_each": {"range": 40}, "network": ALLOW, "run": bare(script)}
+    run("true", "none", "--slots", 1, more=[rows])
+    asked = world.requests().splitlines()
+    assert len(asked) == 40 and len(set(asked)) < 20
+
+
 @pytest.mark.parametrize("flags", [[], ["--runtime", "runsc"]], ids=["runc", "gVisor"])
 def test_the_variables_keep_no_program_from_its_container(run, world, flags):
     """A step reaches its own servers | by 0.0.0.0, its host name and /etc/hosts, with the proxy variables, under"""

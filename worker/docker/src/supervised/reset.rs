@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 
 use super::files::create_private;
 use super::helper::Role;
-use super::supervisors::{Notes, Supervised, Supervisors};
+use super::supervisors::{Notes, Routing, Supervised, Supervisors};
 
 /// Why a container is not reset.
 enum Failure {
@@ -138,12 +138,13 @@ async fn clean_and_compare(
     let had_originals = undo.content_bytes() > 0;
     let root = clean(supervised, undo).await?;
     let pid = supervised.pid;
+    let is_routed = matches!(*supervised.routing.lock().await, Routing::Served(_));
     let notes = Arc::clone(notes);
     blocking(move || {
         if had_originals {
             fs::remove_file(&originals)?;
         }
-        check_ports(pid)?;
+        check_ports(pid, is_routed)?;
         Ok(notes.lock().diff(root, &originals)?)
     })
     .await
@@ -177,8 +178,8 @@ async fn clean(supervised: &Supervised, undo: Undo) -> Result<Option<FileTime>, 
 
 /// Fails if a TCP connection still holds a port that the container's next step might want to listen on. A closed
 /// connection keeps its port in `TIME_WAIT` for up to a minute. Pooled network namespaces disable `TIME_WAIT`, but a
-/// container on a bridge network does not.
-fn check_ports(pid: i32) -> Result<(), Failure> {
+/// container on a bridge network does not. In a routed namespace, one socket is the worker's listener.
+fn check_ports(pid: i32, is_routed: bool) -> Result<(), Failure> {
     let mut counters = fs::read_to_string(format!("/proc/{pid}/net/sockstat"))?;
     // Treat a missing `sockstat6` as empty, because a kernel without IPv6 has no such file.
     counters += &fs::read_to_string(format!("/proc/{pid}/net/sockstat6")).unwrap_or_default();
@@ -186,7 +187,8 @@ fn check_ports(pid: i32) -> Result<(), Failure> {
     // other counters are host-wide.
     let words: Vec<_> =
         counters.lines().filter(|line| line.starts_with("TCP")).flat_map(|line| line.split(' ')).collect();
-    if words.windows(2).any(|pair| matches!(pair, ["inuse" | "tw", count] if *count != "0")) {
+    let counts = words.windows(2).filter(|pair| matches!(pair[0], "inuse" | "tw"));
+    if counts.filter_map(|pair| pair[1].parse::<u64>().ok()).sum::<u64>() > u64::from(is_routed) {
         return Err(Failure::Unfit(ContainerUse::PortHeld, "a TCP connection still holds a port".to_owned()));
     }
     Ok(())
