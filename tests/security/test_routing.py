@@ -180,6 +180,18 @@ os._exit(1)
     assert world.requests().split()[::2] == ["3", "5", "20000000"]
 
 
+def test_a_silent_host_does_not_use_up_the_connections(run):
+    """The worker loses nothing | a download after 300 abandoned connections to a host that never answers"""
+    code = """
+import socket, urllib.request
+for _ in range(300):
+    with socket.create_connection(("packages.test", 9001)) as connection:
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_LINGER2, 1)
+print(urllib.request.urlopen("http://packages.test/hello", timeout=100).read())
+"""
+    assert "hello from the world" in run(bare(python(code)), ALLOW).text
+
+
 def test_many_connections_arrive(run):
     """The worker loses nothing | 300 downloads at once, without a proxy"""
     many = "curl -s -Z --parallel-max 300 --parallel-immediate -H connection:close 'http://packages.test/hello?[1-300]'"

@@ -71,6 +71,7 @@ class Counter(socketserver.StreamRequestHandler):
             self.wfile.write(b"counted")
 
 
+silent = socket.create_server(("0.0.0.0", 9001), backlog=1000)  # never answers
 for server in (socketserver.UDPServer(("0.0.0.0", 53), Names), socketserver.TCPServer(("0.0.0.0", 9000), Counter)):
     threading.Thread(target=server.serve_forever, daemon=True).start()
 for port in (80, 443, 3128):

@@ -3,15 +3,21 @@
 use std::io;
 use std::os::fd::AsFd as _;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use rustix::net::sockopt::set_socket_linger;
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, split};
+use rustix::net::sockopt::{set_socket_keepalive, set_socket_linger, set_tcp_keepidle};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, Interest, split};
 use tokio::net::TcpStream;
+use tokio::sync::oneshot;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::gate::Gate;
 use super::requests::{self, BUFFER_BYTES};
+
+/// Only a probe shows that a step has closed a connection, and not just its sending side. Without probes, a host that
+/// never answers would use up the step's connections.
+const KEEPALIVE: Duration = Duration::from_secs(5);
 
 /// `uploading` is dropped when all that the step has sent is forwarded.
 pub(super) async fn forward(mut step: TcpStream, gate: Arc<Gate>, uploading: TaskTrackerToken) -> io::Result<()> {
@@ -27,29 +33,49 @@ pub(super) async fn forward(mut step: TcpStream, gate: Arc<Gate>, uploading: Tas
     let host = upstream.stream.as_fd().try_clone_to_owned()?;
     set_socket_linger(&host, Some(Duration::ZERO))?;
     let Ok(upstream) = requests::tunnel(&target, upstream).await else { return Ok(()) };
+    set_socket_keepalive(&step, true)?;
+    set_tcp_keepidle(&step, KEEPALIVE)?;
     let (from_host, to_host) = split(upstream);
-    let (from_step, to_step) = step.split();
+    let (mut from_step, to_step) = step.split();
+    let was_reset = &AtomicBool::new(false);
+    let (uploaded, after_upload) = oneshot::channel();
     let upload = async {
         let _uploading = uploading;
-        let is_whole = copy(from_step, to_host).await?;
-        // The kernel goes on sending, even if the step ends now.
-        set_socket_linger(&host, None)?;
+        let is_whole = copy(&mut from_step, to_host, was_reset).await?;
+        if is_whole {
+            // The kernel goes on sending, even if the step ends now.
+            set_socket_linger(&host, None)?;
+        }
+        let _ = uploaded.send(from_step);
         Ok(is_whole)
     };
-    if tokio::try_join!(upload, copy(from_host, to_step))? == (true, true) {
+    let download = async {
+        let abandoned = async { after_upload.await.ok()?.ready(Interest::ERROR).await.ok() };
+        tokio::select! {
+            is_whole = copy(from_host, to_step, was_reset) => is_whole,
+            Some(_) = abandoned => Ok(false),
+        }
+    };
+    if tokio::try_join!(upload, download)? == (true, true) {
         set_socket_linger(&step, None)?;
     }
     Ok(())
 }
 
-/// Returns `false` if the receiver has stopped reading. That is no error, because what it has sent must still arrive.
-async fn copy(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin) -> io::Result<bool> {
+/// Returns whether everything was forwarded. A failed write is no error, so that the other direction can finish.
+async fn copy(
+    mut from: impl AsyncRead + Unpin,
+    mut to: impl AsyncWrite + Unpin,
+    was_reset: &AtomicBool,
+) -> io::Result<bool> {
     let mut buffer = Vec::with_capacity(BUFFER_BYTES);
     while from.read_buf(&mut buffer).await? > 0 {
-        if to.write_all(&buffer).await.is_err() {
+        if let Err(error) = to.write_all(&buffer).await {
+            // The kernel reports a reset only once, so the other direction will see a regular end.
+            was_reset.fetch_or(error.kind() == io::ErrorKind::ConnectionReset, Ordering::Relaxed);
             return Ok(false);
         }
         buffer.clear();
     }
-    Ok(to.shutdown().await.is_ok())
+    Ok(!was_reset.load(Ordering::Relaxed) && to.shutdown().await.is_ok())
 }
