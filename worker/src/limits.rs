@@ -96,6 +96,11 @@ impl HostLimits {
         step.features.own_size = (Size::of(step) != asked).then(|| Box::new(asked));
     }
 
+    /// Whether a [filled](Self::fill) step has asked for more memory than this, not counting its services.
+    pub(crate) fn is_below_request(&self, step: &StepSpec, bytes: u64) -> bool {
+        bytes < size_of(step).memory_bytes && step.resources.memory_bytes > Some(self.with_headroom(bytes))
+    }
+
     /// A request above the maximum stays as it is, so that it is refused.
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the factor is positive")]
     fn with_headroom(&self, asked: u64) -> u64 {

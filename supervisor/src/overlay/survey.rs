@@ -1,4 +1,4 @@
-//! Looks through one layer's directory, which no process may change meanwhile.
+//! Looks through one layer's directory, which no step may change meanwhile.
 
 use std::io;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};

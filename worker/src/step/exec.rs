@@ -220,7 +220,8 @@ async fn follow<E: Engine>(
     }
     limits::report_output(task).await;
     let end = limits::report(task, hit, end_of(context, ended, timeout)).await;
-    let end = limits::unless_host_lacked_memory(task, hit, exit.and_then(|exit| exit.usage?.peak_memory_bytes), end);
+    let peak_bytes = exit.and_then(|exit| exit.usage?.peak_memory_bytes);
+    let end = limits::unless_host_lacked_memory(context, task, hit, peak_bytes, end);
     let end = Box::pin(limits::unless_disk_was_full(context, task, hit, end)).await;
     if let Outcome::Infra { reason, .. } = &end.outcome {
         task.note(reason).await;

@@ -5,7 +5,7 @@ use longshore_engine::{Engine, Hit};
 use longshore_protocol::observed::{LimitHit, LimitKind};
 use longshore_protocol::{InfraStage, Outcome};
 
-use crate::limits::{Limits, size_of};
+use crate::limits::Limits;
 use crate::state::context::Context;
 use crate::step::task::{End, Task};
 
@@ -47,8 +47,14 @@ pub(in crate::step) async fn report(task: &mut Task, hit: Hit, end: End) -> End 
 
 /// Has the fleet retry a step that did not get the memory that it had reserved. Memory beyond that is not promised, so
 /// a step that leaks still fails.
-pub(in crate::step) fn unless_host_lacked_memory(task: &Task, hit: Hit, peak_bytes: Option<u64>, end: End) -> End {
-    let was_modest = peak_bytes.is_some_and(|peak| peak < size_of(&task.job.spec).memory_bytes);
+pub(in crate::step) fn unless_host_lacked_memory<E: Engine>(
+    context: &Context<E>,
+    task: &Task,
+    hit: Hit,
+    peak_bytes: Option<u64>,
+    end: End,
+) -> End {
+    let was_modest = peak_bytes.is_some_and(|peak| context.config.limits.is_below_request(&task.job.spec, peak));
     if !(hit.host_memory && was_modest && end.outcome == Outcome::OomKilled) {
         return end;
     }
