@@ -46,6 +46,12 @@ pub enum Capability {
     Pull,
     /// The worker knows snapshots with exchanged layers, on its Engine and in transfers. Since 0.4.0.
     ExchangedLayers,
+    /// The worker gives a step its own Docker Engine. Since 0.4.0.
+    Docker,
+    /// The worker pushes images for steps. Since 0.4.0.
+    Push,
+    /// The worker serves sandboxes that have services, volumes, GPUs or an entrypoint. Since 0.4.0.
+    EquippedSandboxes,
     /// A capability from a later version. No worker of this version has it.
     #[serde(other)]
     Unknown,
@@ -68,6 +74,9 @@ impl Capability {
             Self::SourceUpdates => "sources that are sent as changes to earlier ones",
             Self::Pull => "`pull`",
             Self::ExchangedLayers => "a snapshot with exchanged layers",
+            Self::Docker => "`docker`",
+            Self::Push => "`push`",
+            Self::EquippedSandboxes => "a sandbox with services, volumes, GPUs or an entrypoint",
             Self::Unknown => "something of a later version",
         }
     }
@@ -193,7 +202,7 @@ mod tests {
         let own = Capabilities::of_this_version();
         assert_eq!(
             serde_json::to_string(&own).unwrap(),
-            r#"["transfers","features","chained_builds","rows","fresh","gpus","guards","sandboxes","reports","renamed_secrets","source_updates","pull","exchanged_layers"]"#
+            r#"["transfers","features","chained_builds","rows","fresh","gpus","guards","sandboxes","reports","renamed_secrets","source_updates","pull","exchanged_layers","docker","push","equipped_sandboxes"]"#
         );
         assert!(own.covers(read(r#"["chained_builds"]"#)));
         assert!(!own.covers(read(r#"["chained_builds", "teleport"]"#)));

@@ -29,6 +29,7 @@ impl MadeWith {
     /// the files of the step's parent. The reason is written to the step's log.
     pub fn misfit(&self, tenant: &str, step: &StepSpec) -> Option<&'static str> {
         let misfits = [
+            (step.features.push.is_some(), "only a snapshot can be pushed"),
             (step.features.fresh, "the step has `fresh: true`"),
             (self.tenant != tenant, "it belongs to another tenant"),
             (self.network != step.network, "it has another network"),

@@ -179,7 +179,8 @@ impl StepSpec {
             self.features.builds().flat_map(Build::with_parents).filter_map(|build| Some(&build.blob.as_ref()?.0));
         let inputs = self.features.inputs.iter().map(|input| &input.files.blob);
         let tracked = self.features.tracked_sources.iter().flat_map(|tracked| tracked.blobs());
-        self.sources.iter().flat_map(Source::blobs).chain(contexts).chain(inputs).chain(tracked)
+        let volumes = self.features.volume_mounts().filter_map(|mount| Some(&mount.files.as_ref()?.0));
+        self.sources.iter().flat_map(Source::blobs).chain(contexts).chain(inputs).chain(tracked).chain(volumes)
     }
 
     /// Whether the step has any network access other than to its own services.
@@ -270,7 +271,7 @@ impl Size {
     /// its CPUs do not count.
     pub fn of(step: &StepSpec) -> Self {
         if let Some(sandbox) = &step.features.sandbox {
-            return Self { memory_bytes: sandbox.reserved_bytes, ..Self::NONE };
+            return Self { memory_bytes: sandbox.reserved_bytes, gpus: step.features.shape.gpus.into(), ..Self::NONE };
         }
         let of = |resources: &Resources| Self {
             memory_bytes: resources.memory_bytes.unwrap_or(0),

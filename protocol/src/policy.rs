@@ -44,7 +44,7 @@ pub struct PoolRules {
     pub networks: Vec<NetworkKind>,
     /// Whether steps may have services.
     pub services: bool,
-    /// Whether services may be privileged.
+    /// Whether services may be privileged, which `docker` needs too.
     pub privileged: bool,
     /// Whether images may be built. Builds are not restricted: they use the Docker Engine's network, can start from any
     /// base image, and have no resource limits.
@@ -130,9 +130,11 @@ impl PoolRules {
             format!("the network `{}`", <&str>::from(network))
         });
         check(features.shape.sudo && !self.sudo, "sudo", "sudo", &|| "`sudo`".to_owned());
-        check(features.build.is_some() && !self.builds, "image", "builds", &|| "building images".to_owned());
+        let is_built =
+            features.build.is_some() || matches!(image, StartImage::Named(name) if features.continues_build(name));
+        check(is_built && !self.builds, "image", "builds", &|| "building images".to_owned());
         match image {
-            _ if features.build.is_some() => {}
+            _ if is_built => {}
             StartImage::None => {}
             StartImage::Named(name) => {
                 check(!self.allows_image(name), "image", "images", &|| format!("the image {name}"));
@@ -141,15 +143,21 @@ impl PoolRules {
                 format!("every image that begins with `{start}`")
             }),
         }
-        check(!features.services.is_empty() && !self.services, "services", "services", &|| "services".to_owned());
+        let has_services = features.services.iter().any(|service| !service.docker);
+        check(has_services && !self.services, "services", "services", &|| "services".to_owned());
+        check(features.has_docker() && !self.services, "docker", "services", &|| "`docker`".to_owned());
+        check(features.has_docker() && !self.privileged, "docker", "privileged", &|| "`docker`".to_owned());
+        // Like a service, a volume has no limit on the disk.
+        check(features.volume_mounts().count() > 0 && !self.services, "volumes", "services", &|| "volumes".to_owned());
         for service in features.services.iter().filter(|_| self.services) {
             let name = &service.name;
+            let key = if service.docker { "docker" } else { "services" };
             let is_built = service.build.is_some();
-            check(service.privileged && !self.privileged, "services", "privileged", &|| {
+            check(service.privileged && !service.docker && !self.privileged, key, "privileged", &|| {
                 format!("the privileged service `{name}`")
             });
-            check(is_built && !self.builds, "services", "builds", &|| format!("building the image of `{name}`"));
-            check(!is_built && !self.allows_image(&service.image), "services", "images", &|| {
+            check(is_built && !self.builds, key, "builds", &|| format!("building the image of `{name}`"));
+            check(!is_built && !self.allows_image(&service.image), key, "images", &|| {
                 format!("the image {} of `{name}`", service.image)
             });
         }

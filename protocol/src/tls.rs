@@ -3,6 +3,8 @@
 use std::io;
 use std::sync::Arc;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
@@ -53,4 +55,15 @@ pub(crate) fn trusting(roots: RootCertStore) -> ClientConfig {
     let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
     let config = config.with_safe_default_protocol_versions().expect("ring has the default versions");
     config.with_root_certificates(roots).with_no_client_auth()
+}
+
+/// Encodes certificates as PEM, whose lines hold 48 bytes each.
+pub fn pem(certificates: &[Vec<u8>]) -> String {
+    let mut text = String::new();
+    for certificate in certificates {
+        text.push_str("-----BEGIN CERTIFICATE-----\n");
+        text.extend(certificate.chunks(48).map(|line| STANDARD.encode(line) + "\n"));
+        text.push_str("-----END CERTIFICATE-----\n");
+    }
+    text
 }

@@ -16,6 +16,7 @@
 
 pub mod attributes;
 pub mod calls;
+pub mod docker_api;
 pub mod extraction;
 pub mod full_disk;
 pub mod injection;

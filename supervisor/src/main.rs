@@ -6,9 +6,9 @@
 //! [`unpack`] copies files in, [`extract`] copies files out, and [`clean`] prepares
 //! the container for the next command. A [`sandbox`] runs processes on request instead of one command.
 //!
-//! This program can also run as an ordinary process, to [`probe`] a service, or to pass the operator's CA certificates
-//! ([`authorities`]) to a service or a build. The supervisor only ever has one thread, so it can end a step even when
-//! that step has filled the process table.
+//! This program can also run as an ordinary process: to [`probe`] or [`restart`] a service, to give a step [`docker`],
+//! or to pass the operator's CA certificates ([`authorities`]) to a service or a build. The supervisor only ever has
+//! one thread, so it can end a step even when that step has filled the process table.
 
 mod authorities;
 mod cgroup;
@@ -17,6 +17,7 @@ mod clock;
 mod command;
 mod directory;
 mod displaced;
+mod docker;
 mod extract;
 mod files;
 mod incoming;
@@ -31,6 +32,7 @@ mod provide;
 mod proxy;
 mod relay;
 mod requests;
+mod restart;
 mod ring;
 mod sandbox;
 mod supervisor;
@@ -57,8 +59,16 @@ const EXIT_ORPHANED: u8 = 75;
 const OPEN_FILES_RAISED_MAX: u64 = 1024 * 1024;
 
 fn main() -> ExitCode {
-    if std::env::args_os().nth(1).is_some_and(|first| first == "probe") {
-        return run_probe(&std::env::args().skip(2).collect::<Vec<_>>());
+    let rest = || std::env::args().skip(2).collect::<Vec<_>>();
+    match std::env::args_os().nth(1).unwrap_or_default().to_str() {
+        Some("probe") => return run_probe(&rest()),
+        Some("restart") => return ExitCode::from(restart::run(&rest()).unwrap_or(EXIT_USAGE)),
+        Some("docker") => {
+            let Err(error) = docker::serve(rest());
+            eprintln!("the step's files and socket cannot be shared, which needs Linux 5.2: {error}");
+            return ExitCode::from(EXIT_SYSTEM);
+        }
+        _ => {}
     }
     if let Some(code) = authorities::wrapper::run() {
         return code;

@@ -211,7 +211,8 @@ pub(crate) fn snapshot_form(may_exchange: bool) -> SnapshotForm {
 /// ones.
 pub(crate) fn base_form(job: &Job) -> SnapshotForm {
     let features = &job.spec.features;
-    if features.row.is_some() || features.sandbox.is_some() { SnapshotForm::Ordinary } else { SnapshotForm::Fastest }
+    let needs_copies = features.row.is_some() || features.sandbox.is_some() || features.push.is_some();
+    if needs_copies { SnapshotForm::Ordinary } else { SnapshotForm::Fastest }
 }
 
 /// The kind of image for a step's staged sources. An exchanged one would be copied again for each ordinary snapshot.

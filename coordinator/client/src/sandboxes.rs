@@ -74,6 +74,16 @@ impl Client {
         read(self.send(post(format!("{E2B_API_PATH}/sandboxes"), wanted)).await?).await
     }
 
+    /// Uploads the tar of a project under `name`, unless the coordinator has it.
+    pub async fn upload_project(&self, name: &str, tar: tokio::fs::File, bytes: u64) -> Result<(), ClientError> {
+        let offer: Value = self.get(format!("{E2B_API_PATH}/templates/project/files/{name}")).await?;
+        if offer["present"] == true {
+            return Ok(());
+        }
+        let path = format!("{E2B_API_PATH}/uploads/{}", text(&offer["url"]).rsplit('/').next().unwrap_or_default());
+        self.send(Request::new(Method::PUT, path).payload(Payload::File(tar, bytes))).await.map(drop)
+    }
+
     /// Lists the sandboxes, newest first.
     pub async fn sandboxes(&self) -> Result<Vec<Sandbox>, ClientError> {
         let mut all: Vec<Sandbox> = Vec::new();

@@ -2,6 +2,7 @@
 //! [`sandboxes`] and [`webhooks`]. [`secrets`] encrypts values before they are stored.
 
 pub mod accounts;
+pub mod equipment;
 pub mod random;
 pub mod repositories;
 pub mod sandboxes;

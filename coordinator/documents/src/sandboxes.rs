@@ -14,6 +14,8 @@ use longshore_storage::store::{Store, StoreError};
 use longshore_supervisor::calls::Settings;
 use serde::{Deserialize, Serialize};
 
+use crate::equipment::Equipment;
+
 /// How long an ended sandbox is remembered, so that calls can report why it ended.
 const ENDED_MS: Millis = 15 * 60 * 1000;
 
@@ -83,6 +85,9 @@ pub struct Container {
     pub memory_bytes: u64,
     /// The CPU limit, as a number of CPUs.
     pub cpus: Option<f64>,
+    /// Everything else that steps can have.
+    #[serde(default, skip_serializing_if = "Equipment::is_empty")]
+    pub equipment: Box<Equipment>,
 }
 
 /// Limits that a client requests to override the limits of a template or a paused sandbox.
@@ -104,8 +109,13 @@ impl Container {
 
     /// The CPU limit, rounded up to whole CPUs.
     pub fn processors(&self) -> Option<u64> {
-        self.cpus.map(|cpus| millicpus(cpus).div_ceil(1000).max(1))
+        self.cpus.map(whole_cpus)
     }
+}
+
+/// Rounds a CPU limit up.
+pub fn whole_cpus(cpus: f64) -> u64 {
+    millicpus(cpus).div_ceil(1000).max(1)
 }
 
 /// A template's background command. Snapshots do not contain processes, so each sandbox starts the command again.

@@ -44,7 +44,7 @@ async fn serve_own(
     let token = header(request.headers(), TOKEN_HEADER);
     let sandbox = match (address, token) {
         (Some(address), Some(token)) => {
-            let sandbox = sandboxes.find(&address.id).await?;
+            let sandbox = sandboxes.find_target(None, &address.id).await?;
             is_same(token, &sandbox.record().token)
                 .then_some(sandbox)
                 .ok_or_else(|| Refusal::unauthorized("the access token is not this sandbox's"))?

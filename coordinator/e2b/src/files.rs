@@ -16,7 +16,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use longshore_protocol::process::wall_ms;
-use longshore_sandboxes::{Sandbox, SandboxError, Sandboxes};
+use longshore_sandboxes::{SandboxError, Sandboxes, Target};
 use longshore_supervisor::calls::{Entry, FileAction};
 use multer::Multipart;
 use serde::Deserialize;
@@ -49,7 +49,7 @@ pub(crate) async fn signed(
     address: Option<Address>,
     method: &Method,
     uri: &Uri,
-) -> Result<Arc<Sandbox>, Refusal> {
+) -> Result<Target, Refusal> {
     let Query(Options { path, username, signature, signature_expiration }) = Query::try_from_uri(uri)?;
     let signature =
         signature.ok_or_else(|| Refusal::unauthorized("the request has neither a token nor a signature"))?;
@@ -61,13 +61,13 @@ pub(crate) async fn signed(
     // client could send very long values.
     let common = Sha256::new_with_prefix(format!("{path}:{operation}:{user}:"));
     let given = blake3::hash(signature.as_bytes());
-    let has_signed = |sandbox: &Arc<Sandbox>| {
+    let has_signed = |sandbox: &Target| {
         let hash = common.clone().chain_update(&sandbox.record().token).chain_update(&until).finalize();
         blake3::hash(format!("v1_{}", STANDARD_NO_PAD.encode(hash)).as_bytes()) == given
     };
     let candidates = match address {
-        Some(address) => vec![sandboxes.find(&address.id).await?],
-        None => sandboxes.all().await?,
+        Some(address) => vec![sandboxes.find_target(None, &address.id).await?],
+        None => sandboxes.all().await?.into_iter().map(Target::from).collect(),
     };
     let sandbox = candidates.into_iter().find(has_signed).ok_or_else(|| Refusal::unauthorized("invalid signature"))?;
     if signature_expiration.is_some_and(|until| i128::from(until) * 1000 < wall_ms().into()) {
@@ -79,7 +79,7 @@ pub(crate) async fn signed(
 pub(crate) async fn download(inside: Inside, uri: &Uri) -> Result<Response, Refusal> {
     let (inside, path) = with_options(inside, uri)?;
     let place = inside.place(path.ok_or_else(no_path)?);
-    let pieces = inside.sandboxes.read(Arc::clone(&inside.sandbox), place).await?;
+    let pieces = inside.sandboxes.read(inside.sandbox.clone(), place).await?;
     Ok(([(CONTENT_TYPE, "application/octet-stream")], Body::from_stream(pieces)).into_response())
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::http::HeaderMap;
-use longshore_sandboxes::{Sandbox, Sandboxes};
+use longshore_sandboxes::{Sandboxes, Target};
 use longshore_supervisor::calls::Place;
 
 /// The port of `envd`, the daemon that E2B runs in each sandbox. Clients address all requests to this port, except
@@ -22,7 +22,7 @@ pub(crate) struct Address {
 /// A sandbox, and the user account under which a request acts in it.
 pub(crate) struct Inside {
     pub(crate) sandboxes: Arc<Sandboxes>,
-    pub(crate) sandbox: Arc<Sandbox>,
+    pub(crate) sandbox: Target,
     pub(crate) user: Option<String>,
 }
 

@@ -27,7 +27,7 @@ pub(crate) async fn serve(
     address: &Address,
     mut request: Request,
 ) -> Result<Response, Refusal> {
-    let sandbox = sandboxes.find(&address.id).await?;
+    let sandbox = sandboxes.find_target(None, &address.id).await?;
     let record = sandbox.record();
     let headers = request.headers_mut();
     let has = |name, secret: &str| header(headers, name).is_some_and(|given| is_same(given, secret));

@@ -61,7 +61,7 @@ struct Input {
 pub(crate) async fn serve(inside: Inside, name: &str, rpc: Rpc) -> Result<Response, Refusal> {
     let Inside { sandboxes, sandbox, user } = inside;
     let Message { process, pty, tag, stdin, input, signal, unlimited_output } = rpc.parse()?;
-    let memory_bytes = sandbox.record().container.memory_bytes;
+    let memory_bytes = sandbox.memory_bytes();
     let follow = |following: Result<Following, SandboxError>, timeout_ms| {
         let limited = following.map(|it| if unlimited_output { it.without_limit() } else { it });
         rpc::stream(

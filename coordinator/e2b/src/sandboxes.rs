@@ -190,7 +190,7 @@ pub(crate) async fn pause(
     }
 }
 
-/// Connects to a sandbox. The status is 201 if the sandbox had to be resumed.
+/// Connects to a sandbox, or to one of its services. The status is 201 if the sandbox had to be resumed.
 pub(crate) async fn connect(
     domain: Domain,
     State(sandboxes): SandboxesState,
@@ -198,16 +198,16 @@ pub(crate) async fn connect(
     Path(id): Path<String>,
     body: Bytes,
 ) -> Result<(StatusCode, Json<Value>), Refusal> {
-    let sandbox = existing(&sandboxes, &by, &id).await?;
+    let sandbox = sandboxes.find_target(Some(&by.own_tenant()?), &id).await?.sandbox;
+    sandbox.check_exists()?;
     let (patience, _waiting) = Patience::of_request();
     let resumption = parse::<Connect>(&body)?.resumption(patience)?;
     let resuming = Arc::clone(&sandboxes);
     let resumed = Arc::clone(&sandbox);
     let was_paused = sandbox.term().finish(async move { resuming.resume(&resumed, resumption).await }).await?;
-    Ok((
-        if was_paused { StatusCode::CREATED } else { StatusCode::OK },
-        Json(described(&sandboxes, &domain, &sandbox.record())),
-    ))
+    let mut answer = described(&sandboxes, &domain, &sandbox.record());
+    answer["sandboxID"] = id.into();
+    Ok((if was_paused { StatusCode::CREATED } else { StatusCode::OK }, Json(answer)))
 }
 
 pub(crate) async fn set_network(
@@ -260,7 +260,7 @@ pub(crate) async fn metrics(
     if record.phase(wall_ms()) != Phase::Running {
         return Ok(Json(json!([])));
     }
-    let Reply::Usage(samples) = sandboxes.call(&sandbox, &Call::Usage).await? else {
+    let Reply::Usage(samples) = sandboxes.call(&sandbox.into(), &Call::Usage).await? else {
         return Err(SandboxError::unexpected().into());
     };
     let processors = cpu_count(&sandboxes, &record);
@@ -332,6 +332,7 @@ fn described(sandboxes: &Sandboxes, domain: &Domain, record: &Record) -> Value {
     let on_timeout = if record.on_timeout == OnTimeout::End { "kill" } else { "pause" };
     all["envdAccessToken"] = record.token.as_str().into();
     all["trafficAccessToken"] = record.port_token().into();
+    all["services"] = record.container.equipment.members.iter().map(|member| member.name.as_str()).collect();
     all["domain"] = domain.0.as_str().into();
     all["allowInternetAccess"] = (record.reach.egress == Some(Egress::Internet)).into();
     all["lifecycle"] = json!({ "onTimeout": on_timeout, "autoResume": record.on_timeout == OnTimeout::Doze });

@@ -7,6 +7,7 @@ use std::ops::RangeInclusive;
 
 use longshore_documents::sandboxes::{OnTimeout, Sizes};
 use longshore_sandboxes::{Patience, Resumption, Wanted};
+use longshore_wire::sandboxes::Extras;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
@@ -39,6 +40,7 @@ pub(crate) struct New {
     network: Option<Network>,
     metadata: Option<BTreeMap<String, String>>,
     env_vars: Option<BTreeMap<String, String>>,
+    longshore: Option<Box<Extras>>,
     #[serde(flatten)]
     others: BTreeMap<String, Value>,
 }
@@ -80,6 +82,7 @@ impl New {
             metadata: self.metadata.unwrap_or_default(),
             egress: network.egress(self.allow_internet_access)?,
             ports: network.ports(),
+            extras: self.longshore,
             patience,
         })
     }

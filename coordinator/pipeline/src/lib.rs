@@ -18,6 +18,7 @@
 //! * [`features`] are what a step has in addition to its command. Each is read through a [`reader`].
 //! * [`limits`] and [`labels`] check the limits of every value. [`units`] parses durations and sizes.
 //! * [`triggers`] describes the repository events that start a pipeline.
+//! * [`compose`] maps a compose file onto a sandbox.
 //! * [`policy`] checks what an operator allows in a pool.
 //! * [`normalize`] gives each name one spelling, and [`select`] finds the steps that match a name typed by a user.
 //! * [`diagnostic`] reports errors with their location and a hint, and [`warnings`] finds likely mistakes. [`show`]
@@ -26,6 +27,7 @@
 #![deny(clippy::disallowed_methods)] // pure: see clippy.toml
 
 mod budget;
+pub mod compose;
 mod deferred;
 mod diagnostic;
 mod expression;

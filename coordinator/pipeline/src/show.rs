@@ -209,6 +209,7 @@ fn features(step: &PlannedStep) -> Vec<String> {
         When::Always => Some("when always".to_owned()),
         When::Passed => deferred.and_then(|deferred| Some(format!("when {}", deferred.condition.as_ref()?))),
     });
+    let names = step.spec.command.argv();
     let mut list = |what: &str, mut names: Vec<&str>| {
         names.dedup();
         words.extend((!names.is_empty()).then(|| format!("{what} {}", names.join(" "))));
@@ -220,6 +221,7 @@ fn features(step: &PlannedStep) -> Vec<String> {
     list("reports", features.junit.iter().map(String::as_str).collect());
     list("secrets", features.secrets.iter().map(|secret| &*secret.name).collect());
     list("services", features.services.iter().map(|service| &*service.name).collect());
+    list("push", features.push.iter().flat_map(|_| &names).map(String::as_str).collect());
     list("caches", features.shape.caches.iter().map(|cache| &*cache.path).collect());
     words.extend(features.entrypoint.then(|| "entrypoint".to_owned()));
     words.extend(features.shape.sudo.then(|| "sudo".to_owned()));

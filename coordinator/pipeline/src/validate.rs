@@ -29,7 +29,7 @@ pub fn validate(pipeline: &Pipeline) -> Result<(), String> {
     }
     let mut names = HashSet::new();
     let mut cache_keys = HashMap::new();
-    let mut computed = HashSet::new();
+    let mut without_files = HashSet::new();
     let mut edges = 0;
     let mut text_bytes = 0;
     for step in &pipeline.steps {
@@ -43,10 +43,10 @@ pub fn validate(pipeline: &Pipeline) -> Result<(), String> {
             edges += 1;
         }
         self::step(step).map_err(in_step)?;
-        if matches!(&step.parent, Parent::Step(parent) if computed.contains(parent)) {
-            return Err(in_step("its parent has a computed matrix".to_owned()));
+        if matches!(&step.parent, Parent::Step(parent) if without_files.contains(parent)) {
+            return Err(in_step("its parent has a computed matrix, or only pushes".to_owned()));
         }
-        computed.extend(step.is_placeholder().then_some(&step.name));
+        without_files.extend((step.is_placeholder() || step.spec.features.push.is_some()).then_some(&step.name));
         if !names.insert(&step.name) {
             return Err(in_step("another step has the same name".to_owned()));
         }
@@ -92,7 +92,7 @@ fn step(step: &PlannedStep) -> Result<(), String> {
     let spec = &step.spec;
     limits::instance_name(step.name.as_str())?;
     match &step.parent {
-        Parent::Image(_) if spec.features.build.is_some() => {}
+        Parent::Image(image) if spec.features.build.is_some() || spec.features.continues_build(image) => {}
         Parent::Image(_) if step.deferred.as_ref().is_some_and(|deferred| deferred.image.is_some()) => {}
         Parent::Image(reference) => limits::image(reference)?,
         Parent::Step(_) if spec.features.build.is_some() => return Err("it has both a parent and a build".to_owned()),
@@ -109,6 +109,9 @@ fn step(step: &PlannedStep) -> Result<(), String> {
     }
     limits::env(&spec.env)?;
     features::check(&spec.features)?;
+    if spec.features.push.is_some() && (step.is_cached() || spec.exclusive || !step.sources.is_empty()) {
+        return Err("a push cannot be cached or exclusive, and has no sources".to_owned());
+    }
     evaluated(step)?;
     step.for_each.as_deref().map_or(Ok(()), for_each::check)?;
     limits::total(spec)?;

@@ -185,6 +185,9 @@ impl Sandboxes {
     pub async fn recipe_of(&self, tenant: &str, name: &str) -> Result<Recipe, SandboxError> {
         match self.stored_template(tenant, name).await?.map(|template| template.source) {
             Some(Source::Build(_, recipe)) => Ok(recipe),
+            Some(Source::Saved(_)) => {
+                Err(SandboxError::Invalid(format!("'{name}' has no instructions that a build could continue")))
+            }
             Some(_) => {
                 Err(SandboxError::Invalid(format!("'{name}' is a snapshot, and a build cannot start from a snapshot")))
             }
@@ -339,6 +342,7 @@ impl Sandboxes {
                     files: Some(files),
                     memory_bytes: memory_bytes.unwrap_or(self.config.memory_bytes),
                     cpus,
+                    equipment: Box::default(),
                 };
                 let template = |name| Template {
                     tenant: build.tenant.clone(),

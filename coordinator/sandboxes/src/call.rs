@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use futures_util::future::BoxFuture;
-use longshore_documents::sandboxes::{OnTimeout, Phase, Place, Record, Sizes};
+use longshore_documents::sandboxes::{OnTimeout, Phase, Place, Record, Sizes, whole_cpus};
 use longshore_protocol::link::{Channel, Order, Reach};
 use longshore_protocol::process::wall_ms;
-use longshore_supervisor::calls::{self, Call, Cause, Failure, Kind, PAYLOAD_BYTES_MAX, Reply};
+use longshore_supervisor::calls::{self, Call, Cause, Failure, Kind, PAYLOAD_BYTES_MAX, Program, Reply};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, Join};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::finish::Finish as _;
 use crate::patience::Patience;
 use crate::requests::Resumption;
-use crate::{Sandbox, SandboxError, Sandboxes};
+use crate::{Sandbox, SandboxError, Sandboxes, Target};
 
 /// How long a call waits for its worker to connect to the leader. A worker restarts in seconds, and clients wait for a
 /// minute.
@@ -136,20 +136,56 @@ impl Sandboxes {
         reach: &Reach,
         call: &Call,
     ) -> Result<(Reply, Connection), CallError> {
+        self.repeat(place, &Order::call(place.claim.clone(), reach.clone()), call).await
+    }
+
+    async fn repeat(&self, place: &Place, order: &Order, call: &Call) -> Result<(Reply, Connection), CallError> {
         let give_up = Instant::now() + AWAY_MAX;
         loop {
-            match self.ask_until(give_up, place, reach, call).await {
+            match self.ask_until(give_up, place, order, call).await {
                 Err(CallError::BrokeOff(_)) if Instant::now() < give_up => sleep(PAUSE).await,
                 answer => return answer,
             }
         }
     }
 
+    /// Like [`ask_at`](Self::ask_at), for a call that all of a sandbox's containers must get. In a [`Call::Live`], each
+    /// gets its own settings.
+    pub(crate) async fn tell_all(&self, place: &Place, record: &Record, call: &Call) -> Result<(), CallError> {
+        let equipment = &record.container.equipment;
+        self.ask_at(place, &record.reach, call).await?;
+        for (member, startup) in equipment.members.iter().zip(&equipment.startups).skip(1) {
+            let order =
+                Order { service: Some(member.name.clone()), ..Order::call(place.claim.clone(), record.reach.clone()) };
+            let mut call = call.clone();
+            if let Call::Live { settings, .. } = &mut call {
+                settings.clone_from(&startup.settings);
+                let cpus = equipment.service(&member.name).and_then(|service| service.resources.cpus);
+                settings.processors = cpus.and_then(|cpus| whole_cpus(cpus).try_into().ok());
+            }
+            self.repeat(place, &order, &call).await?;
+        }
+        Ok(())
+    }
+
     /// Prepares a sandbox without a network for getting one. Returns `false` if its worker is too old for that.
     pub(crate) async fn open_network(&self, place: &Place, reach: &Reach) -> Result<bool, CallError> {
-        let order = Order { claim: place.claim.clone(), reach: reach.clone(), commit: None, opens_network: true };
-        let opened = timeout_at(Instant::now() + AWAY_MAX, self.open_at(place, &order, Some(&Call::Usage))).await;
-        Ok(matches!(opened.map_err(io::Error::from)??.reply().await?, Reply::Done))
+        let order = Order { opens_network: true, ..Order::call(place.claim.clone(), reach.clone()) };
+        Ok(matches!(self.repeat(place, &order, &Call::Usage).await?.0, Reply::Done))
+    }
+
+    /// What the image of a container runs.
+    pub(crate) async fn program_of(&self, target: &Target) -> Result<Program, SandboxError> {
+        let record = target.record();
+        let place = record.place().ok_or_else(|| SandboxError::unusable(&record))?;
+        match self
+            .repeat(place, &Order { asks_for_program: true, ..order_for(target, place, &record) }, &Call::Ping)
+            .await
+        {
+            Ok((Reply::Program(program), _)) => Ok(program),
+            Ok(_) => Err(SandboxError::unexpected()),
+            Err(error) => Err(self.explain(target, error).await),
+        }
     }
 
     /// Sends a call without retrying it. The deadline `give_up` applies only to waiting for the worker to connect, and
@@ -158,29 +194,25 @@ impl Sandboxes {
         &self,
         give_up: Instant,
         place: &Place,
-        reach: &Reach,
+        order: &Order,
         call: &Call,
     ) -> Result<(Reply, Connection), CallError> {
-        let order = Order { claim: place.claim.clone(), reach: reach.clone(), commit: None, opens_network: false };
-        let opened = timeout_at(give_up, self.open_at(place, &order, Some(call))).await;
+        let opened = timeout_at(give_up, self.open_at(place, order, Some(call))).await;
         let mut connection = opened.map_err(io::Error::from)??;
         Ok((connection.reply().await?, connection))
     }
 
     /// Sends a client's call and returns the first reply. If the worker is restarting, waits for it and retries the
     /// call if it is idempotent.
-    pub async fn ask(
-        self: &Arc<Self>,
-        sandbox: &Arc<Sandbox>,
-        call: &Call,
-    ) -> Result<(Reply, Connection), SandboxError> {
+    pub async fn ask(self: &Arc<Self>, sandbox: &Target, call: &Call) -> Result<(Reply, Connection), SandboxError> {
         let give_up = Instant::now() + AWAY_MAX;
         loop {
-            let record = self.awake(sandbox).await?;
+            let record = self.awake(&sandbox.sandbox).await?;
             let place = record.place().ok_or_else(|| SandboxError::unusable(&record))?;
+            let order = order_for(sandbox, place, &record);
             let error = tokio::select! {
                 biased;
-                asked = self.ask_until(give_up, place, &record.reach, call) => match asked {
+                asked = self.ask_until(give_up, place, &order, call) => match asked {
                     Ok(answered) => return Ok(answered),
                     Err(error) => error,
                 },
@@ -196,7 +228,7 @@ impl Sandboxes {
     }
 
     /// Like [`ask`](Self::ask), for a call that has only one reply.
-    pub async fn call(self: &Arc<Self>, sandbox: &Arc<Sandbox>, call: &Call) -> Result<Reply, SandboxError> {
+    pub async fn call(self: &Arc<Self>, sandbox: &Target, call: &Call) -> Result<Reply, SandboxError> {
         Ok(self.ask(sandbox, call).await?.0)
     }
 
@@ -256,6 +288,10 @@ impl Sandboxes {
         }
         SandboxError::unusable(&record)
     }
+}
+
+fn order_for(target: &Target, place: &Place, record: &Record) -> Order {
+    Order { service: target.service.clone(), ..Order::call(place.claim.clone(), record.reach.clone()) }
 }
 
 /// Resumes a sandbox for a call. The future is boxed because it is recursive: resuming makes calls too.

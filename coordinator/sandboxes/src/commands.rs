@@ -8,17 +8,20 @@ use longshore_protocol::process::random;
 use longshore_supervisor::calls::{Call, Ended, Kind, Reply, Start, Which};
 
 use crate::call::{CallError, Connection, Frame};
-use crate::{Sandbox, SandboxError, Sandboxes};
+use crate::{SandboxError, Sandboxes, Target};
 
 /// The maximum output of a command without a terminal. The SDKs keep all output in memory.
 const OUTPUT_BYTES_MAX: u64 = 128 << 20;
+
+/// How much of its output explains why a service did not start.
+const TAIL_BYTES: usize = 2000;
 
 const SIGKILL: u8 = 9;
 
 /// The output stream of one process in a sandbox.
 pub struct Following {
     sandboxes: Arc<Sandboxes>,
-    sandbox: Arc<Sandbox>,
+    sandbox: Target,
     /// The process id inside the sandbox.
     pub pid: u32,
     /// Whether the process runs in a pseudo-terminal.
@@ -44,16 +47,16 @@ pub enum Output {
 
 impl Sandboxes {
     /// Starts a process and follows its output. An idempotency key keeps retries from starting the process twice.
-    pub async fn start(self: &Arc<Self>, sandbox: Arc<Sandbox>, start: Start) -> Result<Following, SandboxError> {
+    pub async fn start(self: &Arc<Self>, sandbox: Target, start: Start) -> Result<Following, SandboxError> {
         self.follow(sandbox, &Call::Start(Start { key: random(), ..start })).await
     }
 
     /// Follows an existing process, starting at the oldest output that the supervisor still has.
-    pub async fn attach(self: &Arc<Self>, sandbox: Arc<Sandbox>, process: Which) -> Result<Following, SandboxError> {
+    pub async fn attach(self: &Arc<Self>, sandbox: Target, process: Which) -> Result<Following, SandboxError> {
         self.follow(sandbox, &Call::Attach { process, from: 0 }).await
     }
 
-    async fn follow(self: &Arc<Self>, sandbox: Arc<Sandbox>, call: &Call) -> Result<Following, SandboxError> {
+    async fn follow(self: &Arc<Self>, sandbox: Target, call: &Call) -> Result<Following, SandboxError> {
         let (Reply::Started { pid, has_terminal }, connection) = self.ask(&sandbox, call).await? else {
             return Err(SandboxError::unexpected());
         };
@@ -80,7 +83,7 @@ impl Following {
                 Ok(Frame::Reply(_)) => return Err(SandboxError::unexpected()),
                 Err(CallError::BrokeOff(_)) => {
                     // Look the sandbox up again, because its record is reloaded after a leader election.
-                    self.sandbox = self.sandboxes.find(&self.sandbox.record().id).await?;
+                    self.sandbox.sandbox = self.sandboxes.find(&self.sandbox.record().id).await?;
                     let again = Call::Attach { process: Which::Pid(self.pid), from: self.at };
                     self.connection = self.sandboxes.ask(&self.sandbox, &again).await?.1;
                     continue;
@@ -105,12 +108,16 @@ impl Following {
         SandboxError::Invalid(format!("the command was killed: it printed more than {limit} MiB; write that to a file"))
     }
 
-    /// Waits until the process ends, and discards its output.
-    pub(crate) async fn finish(mut self) -> Result<Ended, SandboxError> {
+    /// Waits until the process ends. Also returns the end of its output.
+    pub(crate) async fn finish(mut self) -> Result<(Ended, String), SandboxError> {
+        let mut tail = Vec::new();
         loop {
-            if let Output::Ended(ended) = self.next().await? {
-                return Ok(ended);
+            match self.next().await? {
+                Output::Stdout(bytes) | Output::Stderr(bytes) => tail.extend_from_slice(&bytes),
+                Output::Gap(_) => {}
+                Output::Ended(ended) => return Ok((ended, String::from_utf8_lossy(&tail).trim().to_owned())),
             }
+            tail.drain(..tail.len().saturating_sub(TAIL_BYTES));
         }
     }
 }

@@ -8,7 +8,7 @@ use futures_util::{Stream, StreamExt as _, stream};
 use longshore_supervisor::calls::{Call, Cause, Change, Entry, FileAction, Place, Reply, Watch};
 
 use crate::call::{CallError, Frame, send_data};
-use crate::{Sandbox, SandboxError, Sandboxes};
+use crate::{SandboxError, Sandboxes, Target};
 
 /// The maximum size of a file that is read or written.
 const FILE_BYTES_MAX: u64 = 16 << 30;
@@ -23,7 +23,7 @@ impl Sandboxes {
     /// Lists a directory down to `depth` levels.
     pub async fn list(
         self: &Arc<Self>,
-        sandbox: &Arc<Sandbox>,
+        sandbox: &Target,
         place: Place,
         depth: u32,
     ) -> Result<Vec<Entry>, SandboxError> {
@@ -45,7 +45,7 @@ impl Sandboxes {
     /// Streams a file's contents. The stream ends with an error if it is incomplete.
     pub async fn read(
         self: &Arc<Self>,
-        sandbox: Arc<Sandbox>,
+        sandbox: Target,
         place: Place,
     ) -> Result<impl Stream<Item = Result<Bytes, SandboxError>> + use<>, SandboxError> {
         let (Reply::Entry(entry), connection) = self.ask(&sandbox, &Call::File(place, FileAction::Read)).await? else {
@@ -64,7 +64,7 @@ impl Sandboxes {
     /// error, the file may be partly written.
     pub async fn write(
         self: &Arc<Self>,
-        sandbox: &Arc<Sandbox>,
+        sandbox: &Target,
         place: Place,
         action: FileAction,
         declared: u64,
@@ -103,7 +103,7 @@ impl Sandboxes {
     /// Streams the changes in a directory from now on. The stream ends only with an error.
     pub async fn watch(
         self: &Arc<Self>,
-        sandbox: Arc<Sandbox>,
+        sandbox: Target,
         watch: Watch,
     ) -> Result<impl Stream<Item = Result<Vec<Change>, SandboxError>> + use<>, SandboxError> {
         let (_, connection) = self.ask(&sandbox, &Call::Watch(watch)).await?;

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use longshore_core::view::StepView;
+use longshore_documents::equipment::Equipment;
+use longshore_documents::repositories::scope::check_unscoped;
 use longshore_documents::sandboxes::{Container, Ending, Place};
 use longshore_driver::request::Request;
 use longshore_pipeline::{Parent, Pipeline, PlannedStep, Retry, SnapshotRule, TIMEOUT_MS_MAX, When};
@@ -63,20 +65,30 @@ impl Sandboxes {
     }
 
     pub(crate) async fn pipeline_of(&self, launch: &Launch, priority: i32) -> Result<Pipeline, SandboxError> {
-        let Container { image, files, memory_bytes, cpus } = launch.container.clone();
+        let Container { image, files, memory_bytes, cpus, equipment } = launch.container.clone();
+        let Equipment { pool, shape, forbids_sudo, pids, mut build, mut services, members, startups: _ } = *equipment;
+        // A snapshot has the built image's files, and must not depend on the build's context being kept.
+        let image = build.take_if(|_| files.is_some()).map_or(image, |build| build.reference(&launch.tenant));
         let mut step = self.step("sandbox", Parent::Image(image), Command::Argv(vec!["sandbox".to_owned()]));
-        let sandbox = Feature { reserved_bytes: self.reserved_bytes(&launch.container), files };
-        let sudo = self.service.policy().await?.of(&self.config.pool).is_none_or(|rules| rules.sudo);
+        let sandbox = Feature { reserved_bytes: self.reserved_bytes(&launch.container), files, members };
+        step.spec.pool = pool.unwrap_or(step.spec.pool);
+        let sudo = self.service.policy().await?.of(&step.spec.pool).is_none_or(|rules| rules.sudo);
+        for service in &mut services {
+            service.shape.sudo &= sudo;
+        }
         step.priority = priority;
         step.queue_timeout_ms = Some(QUEUE_MS_MAX);
-        step.spec.resources = Resources { memory_bytes: Some(memory_bytes), cpus, pids: None };
+        step.spec.resources = Resources { memory_bytes: Some(memory_bytes), cpus, pids };
         step.spec.features = Features {
             sandbox: Some(Box::new(sandbox)),
             egress: launch.egress.clone(),
-            shape: Shape { sudo, ..Shape::default() },
+            shape: Shape { sudo: sudo && !forbids_sudo, ..shape },
+            build,
+            services,
             ..Features::default()
         };
-        Ok(pipeline(NAME, SANDBOX_LABEL, &launch.template, vec![step]))
+        let pipeline = pipeline(NAME, SANDBOX_LABEL, &launch.template, vec![step]);
+        check_unscoped(&pipeline).map(|()| pipeline).map_err(SandboxError::Invalid)
     }
 
     /// Creates a step that runs `command` in the worker pool for sandboxes. All other settings have their defaults.
@@ -123,7 +135,7 @@ impl Sandboxes {
     pub(crate) async fn wait_for_start(&self, run: RunId, template: &str) -> Result<Place, SandboxError> {
         let started = |step: &StepView| {
             if let Some(outcome) = &step.outcome {
-                return Some(Err(not_started(outcome, template)));
+                return Some(Err(not_started(outcome, run, template)));
             }
             let attempt = step.attempts.last().filter(|it| it.started_at_ms.is_some() && it.outcome.is_none())?;
             let claim = AttemptId { run, execution: step.execution, attempt: attempt.attempt };
@@ -187,14 +199,14 @@ pub(crate) fn pipeline(name: &str, label: &str, value: &str, steps: Vec<PlannedS
     Pipeline { name: name.to_owned(), labels, timeout_ms: None, no_cache: false, concurrency: None, steps }
 }
 
-fn not_started(outcome: &Outcome, template: &str) -> SandboxError {
+fn not_started(outcome: &Outcome, run: RunId, template: &str) -> SandboxError {
     match (outcome.cause(), outcome) {
         (Some(InfraCause::ImageMissing), Outcome::Infra { reason, .. }) => SandboxError::NotFound(format!(
             "template '{template}' not found, and no image of that name either: {reason}"
         )),
         (Some(InfraCause::SnapshotLost), _) => SandboxError::FilesLost(template.to_owned()),
         (_, Outcome::Infra { stage: InfraStage::Queue, reason, .. }) => SandboxError::NoRoom(reason.clone()),
-        (_, Outcome::Error { reason }) => SandboxError::Invalid(reason.clone()),
+        (_, Outcome::Error { reason }) => SandboxError::Invalid(format!("{reason} (see `longshore logs {run}`)")),
         (_, other) => SandboxError::NotStarted(other.to_string()),
     }
 }

@@ -28,6 +28,7 @@
 //! |---|---|
 //! | `lifecycle` | defines what can happen to a sandbox in each state |
 //! | `operations`, `requests` | create, pause, resume and kill a sandbox |
+//! | `equip`, `startup`, `target` | give a sandbox what steps have; start its services; address one of them |
 //! | `snapshots`, `unwanted` | snapshot and fork a sandbox; list the snapshots to delete |
 //! | `commands`, `files`, `listeners` | run and follow processes; read and write files; check a port |
 //! | `builds`, `recipe`, `templates` | build templates as cached steps; resolve a template's name |
@@ -44,6 +45,7 @@ mod call;
 mod commands;
 mod config;
 mod default_user;
+mod equip;
 mod error;
 mod expansion;
 mod files;
@@ -59,7 +61,9 @@ mod requests;
 mod room;
 mod snapshots;
 mod spares;
+mod startup;
 mod table;
+mod target;
 mod templates;
 mod unwanted;
 mod upkeep;
@@ -81,6 +85,7 @@ pub use self::requests::{Resumption, Wanted};
 use self::spares::Spares;
 pub use self::table::Sandbox;
 use self::table::Table;
+pub use self::target::Target;
 pub use self::templates::{Template, TemplateName};
 
 /// All operations on sandboxes and templates.

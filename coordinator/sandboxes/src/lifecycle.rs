@@ -108,6 +108,7 @@ pub(crate) fn next(record: &Record, event: Event, now: Millis) -> Result<Record,
         (Running { .. } | Stopped { .. } | Stored { .. }, Event::End(ending)) => {
             // Clear the settings, because the environment variables might contain secrets.
             next.settings = Settings::default();
+            next.container.equipment.startups.fill_with(Default::default);
             Ended { ending, ended_at_ms: now }
         }
         (mut state, Event::ClockJumped { by_ms }) => {
@@ -134,7 +135,9 @@ pub(crate) fn due(record: &Record, now: Millis) -> Option<Due> {
         Stopped { paused_at_ms, .. } | Stored { paused_at_ms, .. } if now >= paused_at_ms + record.paused_ms_max() => {
             Some(Due::End)
         }
-        Stopped { paused_at_ms, .. } if now >= paused_at_ms + STOPPED_MS_MAX => Some(Due::StoreFiles),
+        Stopped { paused_at_ms, .. } if now >= paused_at_ms + STOPPED_MS_MAX => {
+            record.container.equipment.fits_a_snapshot().then_some(Due::StoreFiles)
+        }
         Running { .. } | Stopped { .. } | Stored { .. } | Ended { .. } => None,
     }
 }

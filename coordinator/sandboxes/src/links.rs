@@ -89,7 +89,7 @@ impl Sandboxes {
             return;
         }
         if let Some(place) = record.place()
-            && let Err(error) = self.ask_at(place, &record.reach, &call).await
+            && let Err(error) = self.tell_all(place, &record, &call).await
         {
             tracing::debug!(sandbox = record.id, %error, "cannot reach a sandbox through its worker's new connection");
         }

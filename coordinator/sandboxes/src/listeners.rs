@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::TryStreamExt as _;
 use longshore_supervisor::calls::{Cause, Place};
 
-use crate::{Sandbox, SandboxError, Sandboxes};
+use crate::{SandboxError, Sandboxes, Target};
 
 /// How much of the kernel's socket table is read. Listening sockets come first, and thousands of them fit.
 const TABLE_BYTES_MAX: usize = 1 << 20;
@@ -17,7 +17,7 @@ const LISTEN: &str = "0A";
 impl Sandboxes {
     /// Fails unless every server on `port` listens on all addresses. Without this check, servers that listen only on
     /// localhost would be exposed too, because the supervisor connects to them from inside the container.
-    pub async fn check_exposed(self: &Arc<Self>, sandbox: &Arc<Sandbox>, port: u16) -> Result<(), SandboxError> {
+    pub async fn check_exposed(self: &Arc<Self>, sandbox: &Target, port: u16) -> Result<(), SandboxError> {
         let (ipv4, ipv6) = tokio::try_join!(self.socket_table(sandbox, "tcp"), self.socket_table(sandbox, "tcp6"))?;
         let addresses: Vec<&str> = ipv4.lines().chain(ipv6.lines()).filter_map(|line| listener(line, port)).collect();
         if !addresses.is_empty() && addresses.iter().all(|address| address.bytes().all(|digit| digit == b'0')) {
@@ -27,9 +27,9 @@ impl Sandboxes {
         Err(SandboxError::Inside(Cause::Refused.because(reason)))
     }
 
-    async fn socket_table(self: &Arc<Self>, sandbox: &Arc<Sandbox>, name: &str) -> Result<String, SandboxError> {
+    async fn socket_table(self: &Arc<Self>, sandbox: &Target, name: &str) -> Result<String, SandboxError> {
         let place = Place { user: Some("0".to_owned()), path: format!("/proc/net/{name}") };
-        let mut pieces = pin!(match self.read(Arc::clone(sandbox), place).await {
+        let mut pieces = pin!(match self.read(sandbox.clone(), place).await {
             // Treat a missing table as empty, because a kernel without IPv6 has no `tcp6` table.
             Err(SandboxError::Inside(failure)) if failure.cause == Cause::NotFound => return Ok(String::new()),
             pieces => pieces?,

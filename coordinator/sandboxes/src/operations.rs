@@ -23,11 +23,13 @@ use longshore_supervisor::wire::Status;
 use longshore_wire::audit::Action;
 use tokio::time::{Instant, sleep};
 
-use crate::call::CallError;
+use crate::call::{AWAY_MAX, CallError};
 use crate::launch::Launch;
 use crate::lifecycle::{self, Event};
 use crate::patience::Patience;
 use crate::requests::{Resumption, Wanted};
+use crate::snapshots::check_storable;
+use crate::startup::STARTUP_MS_MAX;
 use crate::templates::{Source, Template};
 use crate::unwanted::unwanted;
 use crate::{Sandbox, SandboxError, Sandboxes};
@@ -55,8 +57,26 @@ impl Sandboxes {
         name: &str,
         wanted: Wanted,
     ) -> Result<Arc<Sandbox>, SandboxError> {
-        let template = self.template(by, name).await?;
-        let created = self.create_from(by, name, &template, wanted, true).await;
+        let extras = wanted.extras.clone().unwrap_or_default();
+        let saved_name = extras.save_as.as_deref().map(str::parse).transpose()?;
+        let name = extras.compose.as_deref().or(extras.dockerfile.as_deref()).unwrap_or(name);
+        let (template, packs) = Box::pin(self.equipped(by, name, &extras)).await?;
+        if !packs.is_empty() {
+            // Check the policy before the project's files take up space.
+            let Template { tenant, container, .. } = template.clone();
+            self.check_launch(&Launch { tenant, template: name.to_owned(), container, egress: None }).await?;
+        }
+        for packed in packs {
+            self.service.store_packed(&template.tenant, packed).await?;
+        }
+        // A spare would hold GPUs, locks and the memory of services that nobody may ask for.
+        let takes_spares = template.container.equipment.is_empty();
+        let created = self.create_from(by, name, &template, wanted, takes_spares).await;
+        if let (Ok(sandbox), Some(name)) = (&created, saved_name)
+            && let Err(error) = self.save_template(&sandbox.record(), template.named(name)).await
+        {
+            return self.end(sandbox, Ending::Killed).await.and(Err(error));
+        }
         if let (Err(SandboxError::FilesLost(_)), Source::Build(..)) = (&created, &template.source) {
             // The template's files are lost, so delete the template. Clients rebuild a template only if it does not
             // exist.
@@ -76,8 +96,12 @@ impl Sandboxes {
         takes_spares: bool,
     ) -> Result<Arc<Sandbox>, SandboxError> {
         let began = Instant::now();
-        let Wanted { timeout_ms, on_timeout, env, metadata, egress, ports, sizes, retention_ms, patience } = wanted;
+        let Wanted { timeout_ms, on_timeout, env, metadata, egress, ports, sizes, retention_ms, patience, extras } =
+            wanted;
         check_timeout(timeout_ms)?;
+        if on_timeout == OnTimeout::Store {
+            check_storable(&template.container)?;
+        }
         if env.iter().chain(&metadata).map(|(name, value)| name.len() + value.len()).sum::<usize>() > TEXT_BYTES_MAX {
             return Err(SandboxError::Invalid(format!(
                 "variables and metadata can have at most {TEXT_BYTES_MAX} bytes"
@@ -90,7 +114,7 @@ impl Sandboxes {
             tenant: by.own_tenant()?,
             template: name.to_owned(),
             container: template.container.resized(sizes),
-            egress: egress.filter(needs_proxy),
+            egress: egress.filter(|it| needs_proxy(it) && !template.container.equipment.is_offline()),
         };
         let token = random::hex::<32>();
         let created_at_ms = wall_ms();
@@ -116,7 +140,7 @@ impl Sandboxes {
         };
         let spare = takes_spares.then(|| self.take_spare(&launch)).flatten();
         let in_spare = match spare {
-            Some(run) => self.claim_spare(by, run, &launch, &record_at, &patience).await?,
+            Some(run) => self.claim_spare(by, run, &launch, &record_at, &patience, extras.is_none()).await?,
             None => None,
         };
         let container = if in_spare.is_some() { "spare" } else { "new" };
@@ -124,14 +148,14 @@ impl Sandboxes {
             record
         } else {
             let run = self.submit_launch(by, &launch, 0).await?;
-            self.claim(run, &launch, &record_at, &patience).await?
+            self.claim(run, &launch, &record_at, &patience, extras.is_none()).await?
         };
         let place = record.place().cloned();
         let sandbox = self.or_cancel(place, self.insert(record).await).await?;
         if takes_spares && !patience.has_left() {
             self.restock(&launch);
         }
-        if let Err(error) = self.start_service(&sandbox).await {
+        if let Err(error) = self.start_service(&sandbox, patience.leaves()).await {
             if let Err(error) = self.end(&sandbox, Ending::Failed(error.to_string())).await {
                 tracing::warn!(%error, "cannot end a sandbox whose start command failed");
             }
@@ -153,11 +177,12 @@ impl Sandboxes {
         launch: &Launch,
         record_at: &RecordAt<'_>,
         patience: &Patience,
+        needs_shell: bool,
     ) -> Result<Option<Record>, SandboxError> {
         // This container was started in advance, so check the policy again in case it has changed. Then record the
         // container's run in the audit log, which was not done when it started.
         self.check_launch(launch).await?;
-        match self.claim(run, launch, record_at, patience).await {
+        match self.claim(run, launch, record_at, patience, needs_shell).await {
             Ok(record) if by.holder().is_some() => {
                 let audited = Audited { action: Action::Submit, run: Some(run), subject: "sandbox".to_owned() };
                 let changes = DocumentChanges::new();
@@ -190,6 +215,7 @@ impl Sandboxes {
         launch: &Launch,
         record_at: &RecordAt<'_>,
         patience: &Patience,
+        needs_shell: bool,
     ) -> Result<Record, SandboxError> {
         let place = tokio::select! {
             biased;
@@ -202,31 +228,51 @@ impl Sandboxes {
         let shell = Call::File(FilePlace { user: Some("0".to_owned()), path: SHELL.to_owned() }, FileAction::Stat);
         let live = live(&record);
         let reach = &record.reach;
-        let (has_shell, lives) = tokio::join!(self.ask_at(&place, reach, &shell), self.ask_at(&place, reach, &live));
+        let (has_shell, lives) =
+            tokio::join!(self.ask_at(&place, reach, &shell), self.tell_all(&place, &record, &live));
         let error = match (has_shell, lives) {
-            (Err(CallError::Failed(failure)), _) if failure.cause == Cause::NotFound => SandboxError::Invalid(format!(
-                "template '{}' has no {SHELL}, which runs every command",
-                record.template
-            )),
+            (Err(CallError::Failed(failure)), _) if needs_shell && failure.cause == Cause::NotFound => {
+                SandboxError::Invalid(format!(
+                    "template '{}' has no {SHELL}, which runs every command",
+                    record.template
+                ))
+            }
             (_, Err(error)) => SandboxError::NotStarted(format!(
                 "{error}; check in the log of worker {} whether it can reach its --coordinator",
                 place.worker
             )),
-            (_, Ok(_)) => return Ok(record),
+            (_, Ok(())) => return Ok(record),
         };
         self.cancel_or_log(run).await;
         Err(error)
     }
 
-    async fn start_service(self: &Arc<Self>, sandbox: &Arc<Sandbox>) -> Result<(), SandboxError> {
-        let Some(StartCommand { start, ready }) = sandbox.record().service.clone() else { return Ok(()) };
+    async fn start_service(
+        self: &Arc<Self>,
+        sandbox: &Arc<Sandbox>,
+        abandoned: impl Future<Output = ()>,
+    ) -> Result<(), SandboxError> {
+        let record = sandbox.record();
+        if !record.container.equipment.startups.is_empty() {
+            // The sandbox's own time begins when it is ready.
+            self.set_timeout(sandbox, STARTUP_MS_MAX + AWAY_MAX.as_secs() * 1000).await?;
+            let started = tokio::select! {
+                biased;
+                started = Box::pin(self.start_programs(sandbox)) => started,
+                () = abandoned => Err(SandboxError::Abandoned),
+            };
+            started.and(self.set_timeout(sandbox, record.timeout_ms).await)?;
+        }
+        let Some(StartCommand { start, ready }) = record.service.clone() else { return Ok(()) };
         let give_up = Instant::now() + READY_MAX;
-        self.start(Arc::clone(sandbox), script(&start, None)).await?;
+        self.start(Arc::clone(sandbox).into(), script(&start, None)).await?;
         let Some(ready) = ready else { return Ok(()) };
         let check = format!("{READY_TOOLS}{ready}");
         while Instant::now() < give_up {
             let left = u64::try_from(give_up.duration_since(Instant::now()).as_millis()).ok();
-            if self.start(Arc::clone(sandbox), script(&check, left)).await?.finish().await?.status == Status::Code(0) {
+            if self.start(Arc::clone(sandbox).into(), script(&check, left)).await?.finish().await?.0.status
+                == Status::Code(0)
+            {
                 return Ok(());
             }
             sleep(READY_PAUSE).await;
@@ -270,11 +316,11 @@ impl Sandboxes {
                 stored.reach.egress.clone_from(&launch.egress);
                 let run = self.submit_launch(&Caller::acting_for(&stored.tenant), &launch, 0).await?;
                 let record_at = |place| lifecycle::next(&stored, Event::Restart { place, timeout_ms }, wall_ms());
-                let next = self.claim(run, &launch, &record_at, &patience).await?;
+                let next = self.claim(run, &launch, &record_at, &patience, false).await?;
                 let place = next.place().cloned();
                 self.or_cancel(place, self.update(sandbox, next, unwanted(files, 0)).await).await?;
                 drop(turn);
-                Box::pin(self.start_service(sandbox)).await.map(|()| true)
+                Box::pin(self.start_service(sandbox, std::future::pending())).await.map(|()| true)
             }
         }
     }
@@ -310,7 +356,7 @@ impl Sandboxes {
     async fn run_for(&self, sandbox: &Sandbox, place: &Place, timeout_ms: Millis) -> Result<(), SandboxError> {
         check_timeout(timeout_ms)?;
         let next = lifecycle::next(&sandbox.record(), Event::RunFor { timeout_ms }, wall_ms())?;
-        if let Err(error) = self.ask_at(place, &next.reach, &live(&next)).await {
+        if let Err(error) = self.tell_all(place, &next, &live(&next)).await {
             return Err(self.explain(sandbox, error).await);
         }
         self.update(sandbox, next, DocumentChanges::new()).await
@@ -325,11 +371,14 @@ impl Sandboxes {
             (Phase::Paused, _) => return Ok(false),
             _ => return Err(SandboxError::unusable(&record)),
         };
+        if !keeps_processes {
+            check_storable(&record.container)?;
+        }
         // Store the paused state before telling the sandbox to pause. If that call is lost, the stored state causes it
         // to be sent again when the worker reconnects.
         let next = lifecycle::next(&record, Event::Pause, wall_ms())?;
         self.update(sandbox, next, DocumentChanges::new()).await?;
-        if let Err(error) = self.ask_at(place, &record.reach, &Call::Pause).await {
+        if let Err(error) = self.tell_all(place, &record, &Call::Pause).await {
             return Err(self.explain(sandbox, error).await);
         }
         if keeps_processes { Ok(true) } else { self.store(sandbox).await.map(|()| true) }
@@ -344,6 +393,9 @@ impl Sandboxes {
             .filter(|_| next.phase(wall_ms()) != Phase::Ended)
             .ok_or_else(|| SandboxError::unusable(&next))?
             .clone();
+        if egress.as_ref().is_some_and(needs_proxy) && next.container.equipment.is_offline() {
+            return Err(SandboxError::Invalid("the sandbox's compose file gives no service a network".to_owned()));
+        }
         self.check_launch(&Launch { egress: egress.clone(), ..launch_of(&next) }).await?;
         if next.reach.egress.is_none() && egress.is_some() {
             let too_old = "a worker before 0.4.0 cannot give a sandbox a network after its start";

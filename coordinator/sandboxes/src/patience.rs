@@ -30,6 +30,11 @@ impl Patience {
         self.left.is_cancelled()
     }
 
+    /// Returns when the client has disconnected.
+    pub(crate) async fn leaves(&self) {
+        self.left.cancelled().await;
+    }
+
     /// Whether the deadline for responding to the client has passed.
     pub(crate) fn is_due(&self) -> bool {
         Instant::now() >= self.until

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use longshore_core::journal::Millis;
 use longshore_documents::sandboxes::{OnTimeout, Ports, Sizes};
 use longshore_protocol::features::Egress;
+use longshore_wire::sandboxes::Extras;
 
 use crate::patience::Patience;
 
@@ -29,6 +30,8 @@ pub struct Wanted {
     pub retention_ms: Option<Millis>,
     /// How long the client waits for the response.
     pub patience: Patience,
+    /// `None` for a client of E2B, which needs bash.
+    pub extras: Option<Box<Extras>>,
 }
 
 /// How a paused sandbox is resumed. If the sandbox is already running, only the timeout applies.

@@ -30,7 +30,8 @@ enum Waits {
 impl Sandboxes {
     /// The memory that the scheduler reserves for a sandbox.
     pub(crate) fn reserved_bytes(&self, container: &Container) -> u64 {
-        container.memory_bytes / u64::from(self.config.overcommit.max(1))
+        let of_services = container.equipment.services.iter().filter_map(|service| service.resources.memory_bytes);
+        of_services.fold(container.memory_bytes, u64::saturating_add) / u64::from(self.config.overcommit.max(1))
     }
 
     /// Keeps freeing memory until the caller drops this future. Returns only if the client can wait no longer.
@@ -88,7 +89,9 @@ impl Sandboxes {
         let bytes = bytes.min(*room.values().max()?);
         let all = self.table.all();
         for record in all.iter().map(|sandbox| sandbox.record()) {
-            if let SandboxState::Running { place, .. } = &record.state
+            if let Some(place) = record.place()
+                && (matches!(record.state, SandboxState::Running { .. })
+                    || !record.container.equipment.fits_a_snapshot())
                 && let Some(room) = room.get_mut(&place.worker)
             {
                 *room = room.saturating_sub(self.reserved_bytes(&record.container));
@@ -100,7 +103,9 @@ impl Sandboxes {
         let candidates = all.into_iter().filter_map(|sandbox| {
             let record = sandbox.record();
             let SandboxState::Stopped { place, paused_at_ms } = &record.state else { return None };
-            let can_give_way = would_help(&place.worker) && sandbox.turn.try_lock().is_ok();
+            let can_give_way = would_help(&place.worker)
+                && record.container.equipment.fits_a_snapshot()
+                && sandbox.turn.try_lock().is_ok();
             let rank = (sandbox.failed_stores.load(Ordering::Relaxed), *paused_at_ms);
             can_give_way.then_some((rank, sandbox))
         });

@@ -57,6 +57,7 @@ impl Sandboxes {
             sizes: Sizes::default(),
             retention_ms,
             patience,
+            extras: Some(Box::default()),
         };
         let forks = (0..count).map(|_| self.create_from(by, &record.template, &template, like_parent.clone(), false));
         let forks = join_all(forks).await;
@@ -96,6 +97,7 @@ impl Sandboxes {
     /// caller marks it as [`wanted`].
     async fn commit(&self, sandbox: &Sandbox) -> Result<KeptFiles, SandboxError> {
         let record = sandbox.record();
+        check_storable(&record.container)?;
         let place = record
             .place()
             .filter(|_| record.phase(wall_ms()) != Phase::Ended)
@@ -111,12 +113,8 @@ impl Sandboxes {
         let mut files = KeptFiles { snapshot, made_by, engine, image, bytes: below };
         self.service.save(unwanted(&files, wall_ms() + CLAIM_MS)).await?;
 
-        let order = Order {
-            claim: place.claim.clone(),
-            reach: record.reach.clone(),
-            commit: Some(files.snapshot.clone()),
-            opens_network: false,
-        };
+        let order =
+            Order { commit: Some(files.snapshot.clone()), ..Order::call(place.claim.clone(), record.reach.clone()) };
         let committed = async {
             let (_, mut held) = self.ask_at(place, &record.reach, &Call::Hold).await?;
             tokio::select! {
@@ -134,6 +132,11 @@ impl Sandboxes {
         }
         Ok(files)
     }
+}
+
+pub(crate) fn check_storable(container: &Container) -> Result<(), SandboxError> {
+    let reason = "a snapshot would lack the files of this sandbox's services, volumes or Docker Engine";
+    if container.equipment.fits_a_snapshot() { Ok(()) } else { Err(SandboxError::Invalid(reason.to_owned())) }
 }
 
 fn template_of(record: &Record, name: TemplateName, files: KeptFiles) -> Template {

@@ -8,7 +8,7 @@ use std::str::FromStr;
 use longshore_core::journal::Millis;
 use longshore_core::lineage::kept_files;
 use longshore_documents::random;
-use longshore_documents::sandboxes::{Container, StartCommand, read_pages};
+use longshore_documents::sandboxes::{Container, Record, StartCommand, read_pages};
 use longshore_protocol::features::KeptFiles;
 use longshore_protocol::process::blocking;
 use longshore_protocol::{RunId, StepName};
@@ -62,6 +62,9 @@ pub(crate) enum Source {
     Sandbox(String),
     /// The result of a build. INVARIANT: the run stays pinned as long as a tag refers to it.
     Build(RunId, Recipe),
+    /// The request for the sandbox with this run. Hosts build its images when they need them. INVARIANT: the run stays
+    /// pinned as long as a tag refers to it, which keeps the project's files.
+    Saved(RunId),
 }
 
 /// A template's full name, written `NAME:TAG`.
@@ -82,7 +85,7 @@ impl Template {
     /// The run that produced the template's files.
     pub fn run(&self) -> Option<RunId> {
         match &self.source {
-            Source::Build(run, _) => Some(*run),
+            Source::Build(run, _) | Source::Saved(run) => Some(*run),
             Source::Named | Source::Sandbox(_) => self.container.files.as_ref().map(|files| files.made_by.run),
         }
     }
@@ -167,15 +170,36 @@ impl Sandboxes {
             None if name.starts_with("snapshot-") => return Err(not_found(name)),
             None => (name.to_owned(), None),
         };
-        Ok(Template {
+        let bare = self.bare_template(tenant, name);
+        Ok(Template { container: Container { image, files, ..bare.container }, ..bare })
+    }
+
+    /// A template that has only the operator's defaults.
+    pub(crate) fn bare_template(&self, tenant: String, name: &str) -> Template {
+        Template {
             tenant,
             name: TemplateName { name: name.to_owned(), tag: String::new() },
             created_at_ms: 0,
-            container: Container { image, files, memory_bytes: self.config.memory_bytes, cpus: None },
+            container: Container {
+                image: self.config.image.clone(),
+                files: None,
+                memory_bytes: self.config.memory_bytes,
+                cpus: None,
+                equipment: Box::default(),
+            },
             settings: Settings::default(),
             service: None,
             source: Source::Named,
-        })
+        }
+    }
+
+    /// Stores the template from which a sandbox has just started.
+    pub(crate) async fn save_template(&self, record: &Record, template: Template) -> Result<(), SandboxError> {
+        let run = record.place().ok_or_else(|| SandboxError::unusable(record))?.claim.run;
+        let container = record.container.clone();
+        let saved = Template { container, created_at_ms: record.created_at_ms, source: Source::Saved(run), ..template };
+        self.pin(run, true).await?;
+        self.set_templates(&[saved], DocumentChanges::new()).await
     }
 
     /// Finds a stored template by `NAME:TAG`. `NAME:BUILD_ID` works too, as long as a tag refers to that build. Fails
@@ -275,7 +299,9 @@ impl Sandboxes {
         for old in &gone {
             let mut others = kept.iter().chain(new);
             match (&old.source, &old.container.files) {
-                (Source::Build(run, _), _) if others.all(|it| it.run() != Some(*run)) => drop(builds.insert(*run)),
+                (Source::Build(run, _) | Source::Saved(run), _) if others.all(|it| it.run() != Some(*run)) => {
+                    builds.insert(*run);
+                }
                 (Source::Sandbox(_), Some(files)) if others.all(|it| it.container.files.as_ref() != Some(files)) => {
                     changes.extend(unwanted(files, 0));
                 }

@@ -114,7 +114,7 @@ impl Sandboxes {
             // Send the timeout to the supervisor again. The clock may have jumped because the coordinator's host was
             // suspended. In that case the supervisor's timer kept running, and might have paused the sandbox.
             if let (SandboxState::Running { place, .. }, Phase::Running) = (&record.state, record.phase(now))
-                && let Err(error) = self.ask_at(place, &record.reach, &live(&sandbox.record())).await
+                && let Err(error) = self.tell_all(place, &record, &live(&sandbox.record())).await
             {
                 return Err(self.explain(sandbox, error).await);
             }

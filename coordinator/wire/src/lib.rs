@@ -12,6 +12,7 @@ pub mod repositories;
 pub mod results;
 pub mod retention;
 pub mod runs;
+pub mod sandboxes;
 pub mod secrets;
 pub mod tokens;
 pub mod transport;

@@ -32,7 +32,7 @@ use self::daemons::SLOTS_MAX;
 pub(crate) use self::daemons::{CoordinatorArgs, FleetArgs, HealthArgs, LogFormat, PlaceArgs, WorkerArgs};
 pub(crate) use self::repositories::{AddArgs, RepoArgs, RepoCommand};
 pub(crate) use self::rows::{BatchArgs, ContainerArgs, RecordFormat, ResultsArgs, RowArgs, SelectArgs};
-pub(crate) use self::sandboxes::{ExecPlace, SandboxArgs, SandboxCommand};
+pub(crate) use self::sandboxes::{ExecPlace, NewSandbox, SandboxArgs, SandboxCommand};
 pub(crate) use self::secrets::{SecretArgs, SecretCommand};
 pub(crate) use self::service::{
     AuditArgs, DebugArgs, DrainArgs, PolicyArgs, PolicyCommand, TokenArgs, TokenCommand, UpArgs,

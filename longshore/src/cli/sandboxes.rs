@@ -1,5 +1,7 @@
 //! The arguments of `longshore sandbox`, and the sandbox flags of `coordinator` and `up`.
 
+use std::path::PathBuf;
+
 use clap::{Args, Subcommand};
 use longshore_pipeline::{duration_ms, size_bytes};
 use longshore_protocol::PoolName;
@@ -21,23 +23,7 @@ pub(crate) enum SandboxCommand {
     /// Print the variables that point E2B's SDKs at this coordinator: eval "$(longshore sandbox env)"
     Env,
     /// Start a sandbox, and print its id
-    Create {
-        /// A template, an image, or run:ID/STEP for the files of a step
-        #[arg(default_value = "base")]
-        template: String,
-
-        /// Kill the sandbox after this time
-        #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = duration_ms)]
-        timeout: u64,
-
-        /// Set an environment variable for the sandbox's commands
-        #[arg(long, value_name = "NAME=VALUE", value_parser = variable)]
-        env: Vec<(String, String)>,
-
-        /// Network access: none, internet, or the hosts that the sandbox may reach
-        #[arg(long, value_name = "HOST,...", value_delimiter = ',', default_value = "internet")]
-        network: Vec<String>,
-    },
+    Create(Box<NewSandbox>),
     /// Run a command in a sandbox; the exit code is the command's
     Exec {
         #[command(flatten)]
@@ -79,6 +65,89 @@ pub(crate) enum SandboxCommand {
     },
 }
 
+#[derive(Args, Debug)]
+pub(crate) struct NewSandbox {
+    /// A template, an image, or run:ID/STEP for the files of a step
+    #[arg(default_value = "base", conflicts_with = "file")]
+    pub(crate) template: String,
+
+    /// Kill the sandbox after this time
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = duration_ms)]
+    pub(crate) timeout: u64,
+
+    /// Set an environment variable for the sandbox's commands
+    #[arg(long, value_name = "NAME=VALUE", value_parser = variable)]
+    pub(crate) env: Vec<(String, String)>,
+
+    /// Network access: none, internet, or the hosts that the sandbox may reach
+    #[arg(long, value_name = "HOST,...", value_delimiter = ',', default_value = "internet")]
+    pub(crate) network: Vec<String>,
+
+    /// Memory limit of the sandbox, and of each service that has none [default: the template's]
+    #[arg(long, value_name = "SIZE", value_parser = size_bytes)]
+    pub(crate) memory: Option<u64>,
+
+    /// CPU limit in cores [default: the template's]
+    #[arg(long, value_name = "CORES")]
+    pub(crate) cpus: Option<f64>,
+
+    /// Size of /dev/shm
+    #[arg(long, value_name = "SIZE", value_parser = size_bytes)]
+    pub(crate) shm: Option<u64>,
+
+    /// Reserve this many of the host's GPUs
+    #[arg(long, value_name = "COUNT")]
+    pub(crate) gpus: Option<u32>,
+
+    /// Run in this pool instead of the coordinator's pool for sandboxes
+    #[arg(long)]
+    pub(crate) pool: Option<PoolName>,
+
+    /// Keep this directory on the host, like a step's `caches`
+    #[arg(long, value_name = "PATH[=KEY]")]
+    pub(crate) cache: Vec<String>,
+
+    /// Give the sandbox its own Docker Engine; the worker needs --allow-privileged
+    #[arg(long)]
+    pub(crate) docker: bool,
+
+    /// Image of that Engine [default: docker:dind]
+    #[arg(long, value_name = "IMAGE", requires = "docker")]
+    pub(crate) docker_image: Option<String>,
+
+    /// Run the image's ENTRYPOINT and CMD in the background
+    #[arg(long, conflicts_with = "compose")]
+    pub(crate) entrypoint: bool,
+
+    /// Run an image beside the sandbox, which reaches it by this name
+    #[arg(long, value_name = "NAME=IMAGE", value_parser = variable, conflicts_with = "compose")]
+    pub(crate) service: Vec<(String, String)>,
+
+    /// Build the sandbox's image from this Dockerfile
+    #[arg(long, value_name = "FILE", group = "file")]
+    pub(crate) dockerfile: Option<PathBuf>,
+
+    /// Start the services of this compose file
+    #[arg(long, value_name = "FILE", group = "file")]
+    pub(crate) compose: Option<PathBuf>,
+
+    /// The service in which commands run [default: `default`, `main` or the first]
+    #[arg(long, value_name = "SERVICE", requires = "compose")]
+    pub(crate) main: Option<String>,
+
+    /// The directory to upload, which is also a Dockerfile's context [default: the file's]
+    #[arg(long, value_name = "DIR", requires = "file")]
+    pub(crate) project: Option<PathBuf>,
+
+    /// Set a variable of the compose file, or an argument of the Dockerfile
+    #[arg(long, value_name = "NAME=VALUE", value_parser = variable, requires = "file")]
+    pub(crate) set: Vec<(String, String)>,
+
+    /// Also keep all this as a template, except for --timeout, --env and --network
+    #[arg(long, value_name = "NAME")]
+    pub(crate) save_as: Option<String>,
+}
+
 /// Where a command runs.
 #[derive(Args, Debug)]
 pub(crate) struct ExecPlace {
@@ -90,7 +159,7 @@ pub(crate) struct ExecPlace {
     #[arg(long, value_name = "DIR")]
     pub(crate) workdir: Option<String>,
 
-    /// Id of the sandbox, or a unique suffix of it
+    /// Id of the sandbox, or a unique suffix of it; ID-SERVICE for one of its services
     pub(crate) sandbox: String,
 }
 

@@ -11,8 +11,8 @@ use std::path::{Component, Path};
 
 use self::instructions::{directive, split};
 pub use self::platform::PlatformBase;
-pub use self::variables::on_this_platform;
 use self::variables::{ARCHITECTURES, Variables, declare, expand, of_platform, on_platform};
+pub use self::variables::{on_this_platform, this_architecture};
 use crate::encoding::decode_lines;
 
 /// The largest Dockerfile that `BuildKit` accepts.

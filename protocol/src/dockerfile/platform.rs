@@ -22,7 +22,7 @@ impl<'a> PlatformBase<'a> {
 
     /// The base of `FROM --platform=PLATFORM IMAGE`. Returns `None` if the image's own name already identifies the
     /// content: it has a digest, or the platform is the worker's own, as with `$BUILDPLATFORM`.
-    pub(super) fn new(image: &'a str, platform: &'a str) -> Option<Self> {
+    pub fn new(image: &'a str, platform: &'a str) -> Option<Self> {
         let architecture = match platform.split('/').find(|part| *part != "linux" && !part.ends_with("OS}"))? {
             "x86_64" | "x86-64" => "amd64",
             "aarch64" => "arm64",

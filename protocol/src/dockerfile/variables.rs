@@ -49,7 +49,7 @@ pub fn on_this_platform(image: &str) -> String {
 }
 
 /// Docker's name for this host's CPU architecture.
-pub(super) fn this_architecture() -> &'static str {
+pub fn this_architecture() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",

@@ -7,6 +7,7 @@ mod builds;
 mod caches;
 mod egress;
 mod outputs;
+mod push;
 mod reports;
 mod rows;
 mod sandboxes;
@@ -25,9 +26,10 @@ pub use self::builds::{Build, ImageContents};
 pub use self::caches::CacheDir;
 pub use self::egress::{Egress, HostPattern, normal_host};
 pub use self::outputs::{Input, OutputFiles, Outputs, SERVICE_LOGS_DIR};
+pub use self::push::ImagePush;
 pub use self::reports::{TestCase, TestCounts, TestReport, TestState};
 pub use self::rows::{REPEAT_VARIABLE, ROW_BYTES_MAX, ROW_KEY_VARIABLE, ROW_VARIABLE, Row, UNSCORED_VALUE};
-pub use self::sandboxes::{KeptFiles, Sandbox};
+pub use self::sandboxes::{KeptFiles, Member, Sandbox, VolumeMount};
 pub use self::secrets::SecretUse;
 pub use self::services::{Probe, Service};
 pub use self::shape::Shape;
@@ -70,6 +72,9 @@ pub struct Features {
     /// How the step's image is built, if it is not pulled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub build: Option<Box<Build>>,
+    /// Set if the step pushes an image instead of running a command.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub push: Option<Box<ImagePush>>,
     /// Whether the command is passed to the image's entrypoint. An empty command then means the image's own command.
     #[serde(skip_serializing_if = "Not::not")]
     pub entrypoint: bool,
@@ -120,6 +125,34 @@ impl Features {
             .with_if(self.row.is_some(), Capability::Rows)
             .with_if(self.sandbox.is_some(), Capability::Sandboxes)
             .with_if(self.egress.is_some() || self.disk_bytes.is_some() || self.shape.sudo, Capability::Guards)
+            .with_if(self.has_docker(), Capability::Docker)
+            .with_if(self.push.is_some(), Capability::Push)
+            .with_if(!self.members().is_empty(), Capability::EquippedSandboxes)
+    }
+
+    /// Whether the step has its own Docker Engine.
+    pub fn has_docker(&self) -> bool {
+        self.services.iter().any(|service| service.docker)
+    }
+
+    /// Whether this is a sandbox that starts from a snapshot, and `image` is the built image below that.
+    pub fn continues_build(&self, image: &str) -> bool {
+        image.starts_with(Build::REPOSITORY) && self.sandbox.as_ref().is_some_and(|sandbox| sandbox.files.is_some())
+    }
+
+    /// See [`Sandbox::members`].
+    pub fn members(&self) -> &[Member] {
+        self.sandbox.as_ref().map_or(&[], |sandbox| &sandbox.members)
+    }
+
+    /// The mounts of all of a sandbox's containers.
+    pub fn volume_mounts(&self) -> impl Iterator<Item = &VolumeMount> {
+        self.members().iter().flat_map(|member| &member.mounts)
+    }
+
+    /// The services that share the step's loopback.
+    pub fn sidecars(&self) -> impl Iterator<Item = &Service> {
+        self.services.iter().filter(|service| self.sandbox.is_none() || service.docker)
     }
 
     /// Whether the step uses none of the optional features.
@@ -147,8 +180,8 @@ impl Features {
 
     /// Whether the step can run in a container that was made for another step, and vice versa. Services and GPUs rule
     /// this out: service names are written to the container's `/etc/hosts`, and a container keeps its devices for life.
-    /// A sandbox never shares its container.
+    /// A sandbox never shares its container, and a push has none.
     pub fn shares_containers(&self) -> bool {
-        self.services.is_empty() && self.shape.gpus == 0 && self.sandbox.is_none()
+        self.services.is_empty() && self.shape.gpus == 0 && self.sandbox.is_none() && self.push.is_none()
     }
 }

@@ -1,10 +1,12 @@
 //! A sandbox is a step without a command of its own. A program starts commands in it for as long as the sandbox lives
 //! (P34).
 
+use std::net::{IpAddr, Ipv4Addr};
+
 use serde::{Deserialize, Serialize};
 
 use crate::event::AttemptId;
-use crate::hashes::ImageHash;
+use crate::hashes::{Blob, ImageHash};
 use crate::ids::EngineId;
 use crate::snapshot::SnapshotId;
 
@@ -16,6 +18,48 @@ pub struct Sandbox {
     /// The snapshot that the sandbox starts from instead of its image. The snapshot is layered on top of that image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub files: Option<KeptFiles>,
+    /// The sandbox's main container, followed by the services that have their own address. Empty for a sandbox that
+    /// a worker of 0.3.0 can serve.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub members: Vec<Member>,
+}
+
+/// How one container of a sandbox is connected with the others.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Member {
+    /// The service's name.
+    pub name: String,
+    /// The container's own host name.
+    pub hostname: String,
+    /// Containers whose addresses agree in the first three bytes are in one network.
+    pub addresses: Vec<Ipv4Addr>,
+    /// The entries of `/etc/hosts`.
+    pub hosts: Vec<(String, IpAddr)>,
+    /// Whether the container reaches nothing outside the sandbox, whatever the sandbox's rules allow.
+    pub is_offline: bool,
+    /// The sandbox's volumes that the container has.
+    pub mounts: Vec<VolumeMount>,
+    /// A shared volume gets the files of the image of the lowest rank that has any.
+    pub rank: usize,
+    /// The processor that the host must have, as Docker names it.
+    pub architecture: Option<String>,
+}
+
+/// A volume that lives as long as its sandbox.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct VolumeMount {
+    /// Mounts with the same number share their files.
+    pub volume: usize,
+    /// The path in the container.
+    pub path: String,
+    /// Whether this container cannot change the files.
+    pub is_read_only: bool,
+    /// A tar with the volume's first content. Without one it gets the image's files at `path`.
+    pub files: Option<Blob>,
+    /// The only entry of `files`, if that file is mounted instead of a directory.
+    pub file: Option<String>,
 }
 
 /// A snapshot that has outlived the run which made it.

@@ -10,7 +10,7 @@ use super::{Build, Shape};
 use crate::resources::Resources;
 
 /// A container beside a step. It shares the step's network, in which the service's name resolves to `127.0.0.1`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Service {
     /// The service's host name.
     pub name: String,
@@ -40,6 +40,28 @@ pub struct Service {
     /// service.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub privileged: bool,
+    /// Whether the service is the step's own Docker Engine, which also shares the step's files and process table. It
+    /// must be privileged.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub docker: bool,
+}
+
+impl Service {
+    /// The default time to become ready. Databases take seconds, and a JVM on a busy host takes a minute.
+    pub const READY_DEFAULT_MS: u64 = 120_000;
+
+    /// The service that `docker: true` stands for.
+    pub fn docker() -> Self {
+        Self {
+            name: "dockerd".to_owned(),
+            image: "docker:dind".to_owned(),
+            command: vec!["dockerd".to_owned()],
+            ready_timeout_ms: Self::READY_DEFAULT_MS,
+            privileged: true,
+            docker: true,
+            ..Self::default()
+        }
+    }
 }
 
 /// How a service shows that it is ready.

@@ -63,6 +63,12 @@ pub struct Order {
     /// 0.4.0 ignores this field, and so leaves the reply to the supervisor.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub opens_network: bool,
+    /// The service that is meant instead of the sandbox's main container.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<String>,
+    /// If set, the worker replies with what the container's image runs.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub asks_for_program: bool,
 }
 
 /// A sandbox's current network access. See [`Order::reach`].
@@ -76,6 +82,11 @@ pub struct Reach {
 }
 
 impl Order {
+    /// An order that connects the channel to the supervisor of a sandbox's main container.
+    pub fn call(claim: AttemptId, reach: Reach) -> Self {
+        Self { claim, reach, commit: None, opens_network: false, service: None, asks_for_program: false }
+    }
+
     /// Reads the channel's first message, without consuming any bytes after it.
     pub async fn read(channel: &mut Channel) -> io::Result<Self> {
         let mut json = vec![0; channel.read_u32_le().await?.min(ORDER_BYTES_MAX) as usize];
@@ -184,7 +195,7 @@ mod tests {
         let (opener, carried) = Opener::new(near).await.unwrap();
         tokio::spawn(carried);
         let claim = AttemptId { run: RunId::new(), execution: ExecutionId(uuid::Uuid::nil()), attempt: Attempt(1) };
-        let order = Order { claim, reach: Reach::default(), commit: None, opens_network: false };
+        let order = Order::call(claim, Reach::default());
 
         let unread = opener.open(&order, b"").await.unwrap();
         let mut flooding = channels.recv().await.unwrap();

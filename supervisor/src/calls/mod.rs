@@ -25,7 +25,7 @@ use std::io::{self, ErrorKind};
 use serde::{Deserialize, Serialize};
 
 pub use self::files::{Change, ChangeKind, Entry, EntryKind, FileAction, Place, Watch};
-pub use self::processes::{Ended, HISTORY_BYTES, Listed, Size, Start, Which};
+pub use self::processes::{Ended, HISTORY_BYTES, Health, Listed, Program, Restart, Size, Start, Which};
 
 /// The name of the socket for calls. It is in the same directory as the supervisor's main socket.
 pub const SOCKET: &str = "call";
@@ -121,6 +121,12 @@ pub struct Settings {
     /// of the host's CPUs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub processors: Option<usize>,
+    /// Whether commands start as under `docker exec`: in `/` if no directory is set, and without `USER` and `LOGNAME`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub like_docker: bool,
+    /// The mounts that have copies of a project's files. Unless they have another owner than root, they go to the user.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub project_files: Vec<String>,
 }
 
 /// A reply from the supervisor, or from the worker on its behalf.
@@ -154,6 +160,8 @@ pub enum Reply {
     Usage(Vec<Sample>),
     /// A snapshot was taken. The worker sends this reply, with the size of the snapshot's own layer.
     Committed(u64),
+    /// What the container's image runs. The worker sends this reply.
+    Program(Program),
 }
 
 /// What a sandbox used at one moment.

@@ -34,6 +34,47 @@ pub struct Start {
     /// Whether to start the process like a step's command: with the step's user, working directory and environment,
     /// plus `env`. The sandbox's own defaults are then ignored.
     pub as_step: bool,
+    /// When the program is run again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restart: Option<Restart>,
+}
+
+/// One of Docker's restart policies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Restart {
+    /// Whenever the program ends.
+    Always,
+    /// When the program fails, at most this often.
+    OnFailure(u32),
+}
+
+/// What a container runs. A part that is not set in a compose file comes from the image.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Program {
+    /// `ENTRYPOINT`.
+    pub entrypoint: Option<Vec<String>>,
+    /// `CMD`.
+    pub command: Option<Vec<String>>,
+    /// `HEALTHCHECK`.
+    pub health: Health,
+}
+
+/// A health check, as Docker's API has it. Zero or empty means that a field is not set.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Health {
+    /// `NONE`, `CMD` with a program and its arguments, or `CMD-SHELL` with a script.
+    pub test: Vec<String>,
+    /// The pause before each check.
+    pub interval_ms: u64,
+    /// After this time a check has failed.
+    pub timeout_ms: u64,
+    /// For this long, failures do not count.
+    pub start_period_ms: u64,
+    /// The pause before each check during the start period.
+    pub start_interval_ms: u64,
+    /// With this many failures the container is unhealthy.
+    pub retries: u64,
 }
 
 /// The size of a terminal, in characters.

@@ -3,14 +3,15 @@
 //!
 //! A socket belongs to the network namespace in which it was created, whoever holds it. So the supervisor, which has no
 //! privileges, creates the [`Sockets`], and [passes](passing) them to a process with `NET_ADMIN`. That process installs
-//! the `rules`, which `nftables` and `netlink` encode.
+//! the `rules` and a sandbox's `bridges`, which `nftables` and `netlink` encode.
 
+mod bridges;
 mod netlink;
 mod nftables;
 pub mod passing;
 mod rules;
 mod sockets;
 
-pub use self::rules::{OWN_ADDRESS, is_routed};
+pub use self::rules::{LISTENER, OWN_ADDRESS, is_routed};
 pub(crate) use self::sockets::serve;
 pub use self::sockets::{Change, Listeners, Sockets};

@@ -1,13 +1,11 @@
-//! Encodes one IPv4 table of nftables. The numbers are those of `linux/netfilter/nf_tables.h`, and a comment names the
+//! Encodes IPv4 tables of nftables. The numbers are those of `linux/netfilter/nf_tables.h`, and a comment names the
 //! attributes of each message in their order.
 //!
 //! The crates for nftables need a C library, bindgen or the program `nft`, none of which suits a static helper.
 
 use std::net::SocketAddrV4;
 
-use super::netlink::{self, IPV4, NLM_F_APPEND, NLM_F_CREATE, NLM_F_EXCL, attribute, nested};
-
-const TABLE: &str = "longshore";
+use super::netlink::{self, IPV4, NLM_F_APPEND, NLM_F_CREATE, NLM_F_EXCL, attribute, nested, text};
 
 const NFNL_SUBSYS_NFTABLES: u8 = 10;
 const NFNL_MSG_BATCH_BEGIN: u16 = 16;
@@ -27,10 +25,21 @@ const NFT_META_OIF: u32 = 5;
 const NFT_CMP_EQ: u32 = 0;
 const NFT_CMP_NEQ: u32 = 1;
 const NF_IP_PRI_MANGLE: i32 = -150;
+const NF_IP_PRI_NAT_DST: i32 = -100;
+const NFT_NAT_DNAT: u32 = 1;
+const NFT_FIB_RESULT_OIF: u32 = 1;
+const NFTA_FIB_F_DADDR: u32 = 2;
 const UDP_CHECKSUM_OFFSET: u32 = 6;
 
 /// Encoded expressions. A rule is a series of them, and ends at the first condition that is false.
 pub(super) type Expressions = Vec<u8>;
+
+#[derive(Clone, Copy)]
+pub(super) enum Table {
+    Filter,
+    /// Makes the kernel track connections.
+    Nat,
+}
 
 #[derive(Clone, Copy)]
 pub(super) enum Hook {
@@ -93,30 +102,72 @@ impl Hook {
         let meta = expression("meta", &[number(1, NFT_REG_1), number(2, key)]);
         [meta, compare(NFT_CMP_EQ, &interface.to_ne_bytes())].concat()
     }
+}
 
-    /// The messages that create this hook's chain.
-    pub(super) fn chain(self, rules: &[&[Expressions]]) -> Vec<u8> {
-        let name = if matches!(self, Self::Prerouting) { "prerouting" } else { "output" };
+impl Table {
+    /// The messages that create a hook's chain.
+    pub(super) fn chain(self, hook: Hook, rules: &[&[Expressions]]) -> Vec<u8> {
+        let name = if matches!(hook, Hook::Prerouting) { "prerouting" } else { "output" };
+        let (kind, priority) = match self {
+            Self::Filter => ("filter", NF_IP_PRI_MANGLE),
+            Self::Nat => ("nat", NF_IP_PRI_NAT_DST - 1), // before Docker's rules for published ports
+        };
         // NFTA_HOOK_{HOOKNUM, PRIORITY}
-        let hook = [number(1, self as u32), number(2, NF_IP_PRI_MANGLE.cast_unsigned())];
+        let hook = [number(1, hook as u32), number(2, priority.cast_unsigned())];
         // NFTA_CHAIN_{NAME, HOOK, TYPE}
         let mut messages =
-            message(NFT_MSG_NEWCHAIN, NLM_F_CREATE, &[text(3, name), nested(4, &hook), text(7, "filter")]);
+            self.message(NFT_MSG_NEWCHAIN, NLM_F_CREATE, &[text(3, name), nested(4, &hook), text(7, kind)]);
         for rule in rules {
             // NFTA_RULE_{CHAIN, EXPRESSIONS}
-            messages.extend(message(NFT_MSG_NEWRULE, NLM_F_CREATE | NLM_F_APPEND, &[text(2, name), nested(4, rule)]));
+            messages.extend(self.message(
+                NFT_MSG_NEWRULE,
+                NLM_F_CREATE | NLM_F_APPEND,
+                &[text(2, name), nested(4, rule)],
+            ));
         }
         messages
     }
+
+    /// A transaction that fails if the table exists.
+    pub(super) fn create(self, chains: &[Vec<u8>]) -> Vec<u8> {
+        transaction([self.message(NFT_MSG_NEWTABLE, NLM_F_CREATE | NLM_F_EXCL, &[]), chains.concat()].concat())
+    }
+
+    pub(super) fn delete(self) -> Vec<u8> {
+        transaction(self.message(NFT_MSG_DELTABLE, 0, &[]))
+    }
+
+    /// In all of these messages, attribute 1 is the table's name.
+    fn message(self, kind: u8, flags: u16, attributes: &[Vec<u8>]) -> Vec<u8> {
+        let name = if matches!(self, Self::Filter) { "longshore" } else { "longshore-nat" };
+        let kind = u16::from_be_bytes([NFNL_SUBSYS_NFTABLES, kind]);
+        netlink::message(kind, flags, &[IPV4, 0, 0, 0], &[text(1, name), attributes.concat()])
+    }
+}
+
+/// The condition that a packet would be forwarded to the interface with this index.
+pub(super) fn is_routed_to(interface: u32) -> Expressions {
+    // NFTA_FIB_{DREG, RESULT, FLAGS}
+    let fib = expression("fib", &[number(1, NFT_REG_1), number(2, NFT_FIB_RESULT_OIF), number(3, NFTA_FIB_F_DADDR)]);
+    [fib, compare(NFT_CMP_EQ, &interface.to_ne_bytes())].concat()
+}
+
+/// Changes a connection's destination.
+pub(super) fn dnat(to: SocketAddrV4) -> Expressions {
+    // NFTA_NAT_{TYPE, FAMILY, REG_ADDR_MIN, REG_PROTO_MIN}
+    let how = [number(1, NFT_NAT_DNAT), number(2, IPV4.into()), number(3, NFT_REG_1), number(5, NFT_REG_2)];
+    [load_address(to), expression("nat", &how)].concat()
 }
 
 /// Gives a packet to a transparent listener, without changing it. This is false if there is no such listener.
 pub(super) fn tproxy(listener: SocketAddrV4) -> Expressions {
-    let address = load(NFT_REG_1, data(&listener.ip().octets()));
-    let port = load(NFT_REG_2, data(&listener.port().to_be_bytes()));
     // NFTA_TPROXY_{FAMILY, REG_ADDR, REG_PORT}
     let tproxy = expression("tproxy", &[number(1, IPV4.into()), number(2, NFT_REG_1), number(3, NFT_REG_2)]);
-    [address, port, tproxy].concat()
+    [load_address(listener), tproxy].concat()
+}
+
+fn load_address(address: SocketAddrV4) -> Expressions {
+    [load(NFT_REG_1, data(&address.ip().octets())), load(NFT_REG_2, data(&address.port().to_be_bytes()))].concat()
 }
 
 pub(super) fn verdict(verdict: Verdict) -> Expressions {
@@ -124,24 +175,9 @@ pub(super) fn verdict(verdict: Verdict) -> Expressions {
     load(NFT_REG_VERDICT, nested(2, &[number(1, verdict as u32)]))
 }
 
-/// A transaction that fails if the table exists.
-pub(super) fn create_table(chains: &[Vec<u8>]) -> Vec<u8> {
-    transaction([message(NFT_MSG_NEWTABLE, NLM_F_CREATE | NLM_F_EXCL, &[]), chains.concat()].concat())
-}
-
-pub(super) fn delete_table() -> Vec<u8> {
-    transaction(message(NFT_MSG_DELTABLE, 0, &[]))
-}
-
 fn transaction(messages: Vec<u8>) -> Vec<u8> {
     let mark = |kind| netlink::message(kind, 0, &[0, 0, 0, NFNL_SUBSYS_NFTABLES], &[]);
     [mark(NFNL_MSG_BATCH_BEGIN), messages, mark(NFNL_MSG_BATCH_END)].concat()
-}
-
-/// In all of these messages, attribute 1 is the table's name.
-fn message(kind: u8, flags: u16, attributes: &[Vec<u8>]) -> Vec<u8> {
-    let kind = u16::from_be_bytes([NFNL_SUBSYS_NFTABLES, kind]);
-    netlink::message(kind, flags, &[IPV4, 0, 0, 0], &[text(1, TABLE), attributes.concat()])
 }
 
 fn compare(operator: u32, value: &[u8]) -> Expressions {
@@ -166,8 +202,4 @@ fn data(value: &[u8]) -> Vec<u8> {
 
 fn number(kind: u16, value: u32) -> Vec<u8> {
     attribute(kind, &value.to_be_bytes())
-}
-
-fn text(kind: u16, value: &str) -> Vec<u8> {
-    attribute(kind, &[value.as_bytes(), &[0]].concat())
 }

@@ -10,8 +10,8 @@ use rustix::net::{
     recvmsg, sendmsg,
 };
 
-/// The most descriptors in one message: those of [`Sockets`](super::Sockets).
-const DESCRIPTORS_MAX: usize = 4;
+/// The most descriptors in one message: those of [`Sockets`](super::Sockets), and that of a change.
+const DESCRIPTORS_MAX: usize = 6;
 
 /// Sends one message. The socket's buffer must have room for it.
 pub fn send(socket: impl AsFd, header: &[u8], descriptors: &[BorrowedFd<'_>]) -> io::Result<()> {

@@ -1,24 +1,24 @@
 //! The address, the default route and the packet filter of a routed namespace. They keep no state of connections, and
-//! are the same for every step. The namespace still has only its loopback, so no packet can leave it.
+//! are the same for every step. No interface leads out of the namespace to its host.
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::{fs, io};
 
-use libc::{IFA_LOCAL, RT_SCOPE_LINK, RT_SCOPE_UNIVERSE, RT_TABLE_MAIN, RTN_UNICAST, RTPROT_STATIC};
+use libc::{IFA_LOCAL, RT_SCOPE_UNIVERSE, RT_TABLE_MAIN, RTN_UNICAST, RTPROT_STATIC};
 use libc::{RTA_OIF, RTA_PREFSRC, RTA_PRIORITY, RTM_DELADDR, RTM_NEWADDR, RTM_NEWROUTE};
 use rustix::io::Errno;
 
 use super::netlink::{IPV4, NLM_F_CREATE, NLM_F_EXCL, attribute, message, request};
-use super::nftables::{self, Expressions, Field, Hook, Verdict, tproxy, verdict};
+use super::nftables::{Expressions, Field, Hook, Table, Verdict, dnat, is_routed_to, tproxy, verdict};
 use crate::wire::PROXY_PORT;
 
 /// The address of a routed container, and of its name server. Its range is reserved for benchmarks (RFC 2544).
 pub const OWN_ADDRESS: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 1);
 
 /// Where the worker listens, for TCP and for DNS.
-pub(super) const LISTENER: SocketAddrV4 = SocketAddrV4::new(OWN_ADDRESS, PROXY_PORT);
+pub const LISTENER: SocketAddrV4 = SocketAddrV4::new(OWN_ADDRESS, PROXY_PORT);
 
 /// The index of the loopback interface in every namespace.
 const LOOPBACK: u32 = 1;
@@ -44,24 +44,45 @@ pub(super) fn add(routes: &OwnedFd, filter: &OwnedFd) -> io::Result<()> {
 
 /// Removes what is there. The kernel removes the route together with its source address.
 pub(super) fn remove(routes: &OwnedFd, filter: &OwnedFd) -> io::Result<()> {
-    request(filter, &nftables::delete_table(), Errno::NOENT)?;
+    request(filter, &Table::Filter.delete(), Errno::NOENT)?;
     request(routes, &address(RTM_DELADDR, 0), Errno::ADDRNOTAVAIL)
 }
 
+/// Leads the traffic of a step's own containers to the worker, whenever the namespace is routed. `tproxy` cannot take
+/// packets that are being forwarded.
+pub(super) fn add_nested(filter: &OwnedFd) -> io::Result<()> {
+    let is_query = [Field::DESTINATION.is(&OWN_ADDRESS.octets()), Field::DESTINATION_PORT.is(&DNS_PORT.to_be_bytes())];
+    let prerouting = Table::Nat.chain(
+        Hook::Prerouting,
+        &[
+            &[Hook::Prerouting.is_on(LOOPBACK), verdict(Verdict::Accept)],
+            &[Field::PROTOCOL.is(&UDP), is_query.concat(), dnat(LISTENER)],
+            &[Field::PROTOCOL.is(&TCP), is_routed_to(LOOPBACK), dnat(LISTENER)],
+        ],
+    );
+    request(filter, &Table::Nat.create(&[prerouting]), Errno::EXIST)
+}
+
 fn table() -> Vec<u8> {
-    let output = Hook::Output.chain(&[
-        // The name server has another port than it seems to, so that a step can still listen at port 53.
-        &change_port(Field::DESTINATION, Field::DESTINATION_PORT, DNS_PORT, LISTENER.port()),
-        &change_port(Field::SOURCE, Field::SOURCE_PORT, LISTENER.port(), DNS_PORT),
-        // At this hook, the sender gets an error at once.
-        &[is_outgoing(Hook::Output), Field::PROTOCOL.is_not(&TCP), verdict(Verdict::Drop)],
-    ]);
-    let prerouting = Hook::Prerouting.chain(&[
-        &[is_outgoing(Hook::Prerouting), Field::PROTOCOL.is(&TCP), tproxy(LISTENER), verdict(Verdict::Accept)],
-        // While the worker restarts, a connection must wait, and not reach the step's own server at the same port.
-        &[is_outgoing(Hook::Prerouting), verdict(Verdict::Drop)],
-    ]);
-    nftables::create_table(&[output, prerouting])
+    let output = Table::Filter.chain(
+        Hook::Output,
+        &[
+            // The name server has another port than it seems to, so that a step can still listen at port 53.
+            &change_port(Field::DESTINATION, Field::DESTINATION_PORT, DNS_PORT, LISTENER.port()),
+            &change_port(Field::SOURCE, Field::SOURCE_PORT, LISTENER.port(), DNS_PORT),
+            // At this hook, the sender gets an error at once.
+            &[is_outgoing(Hook::Output), Field::PROTOCOL.is_not(&TCP), verdict(Verdict::Drop)],
+        ],
+    );
+    let prerouting = Table::Filter.chain(
+        Hook::Prerouting,
+        &[
+            &[is_outgoing(Hook::Prerouting), Field::PROTOCOL.is(&TCP), tproxy(LISTENER), verdict(Verdict::Accept)],
+            // While the worker restarts, a connection must wait, and not reach the step's own server at the same port.
+            &[is_outgoing(Hook::Prerouting), verdict(Verdict::Drop)],
+        ],
+    );
+    Table::Filter.create(&[output, prerouting])
 }
 
 fn change_port(address: Field, port: Field, from: u16, to: u16) -> [Expressions; 4] {
@@ -82,7 +103,8 @@ fn address(kind: u16, flags: u16) -> Vec<u8> {
 }
 
 fn default_route() -> Vec<u8> {
-    let rtmsg = [[IPV4, 0, 0, 0], [RT_TABLE_MAIN, RTPROT_STATIC, RT_SCOPE_LINK, RTN_UNICAST], [0; 4]];
+    // With the scope of a link, an Engine in this namespace would think that every subnet is taken.
+    let rtmsg = [[IPV4, 0, 0, 0], [RT_TABLE_MAIN, RTPROT_STATIC, RT_SCOPE_UNIVERSE, RTN_UNICAST], [0; 4]];
     let attributes = [
         attribute(RTA_OIF, &LOOPBACK.to_ne_bytes()),
         attribute(RTA_PREFSRC, &OWN_ADDRESS.octets()),

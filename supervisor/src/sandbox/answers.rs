@@ -76,7 +76,7 @@ impl Sandbox {
         match call {
             Call::Live { for_ms, pauses, settings } => {
                 self.processors.limit_to(settings.processors);
-                self.defaults.settings = settings;
+                self.defaults.set(settings);
                 self.life.run_until(now_ms.saturating_add(for_ms), pauses);
             }
             Call::Pause => self.life.pause(),

@@ -2,6 +2,7 @@
 //! override the image's.
 
 use std::fs;
+use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::path::{Component, Path, PathBuf};
 use std::rc::Rc;
 
@@ -12,6 +13,7 @@ use longshore_supervisor::wire::StartCommand;
 use crate::authorities::Authorities;
 use crate::directory::Owner;
 use crate::users::{self, Names};
+use crate::{mounts, restart};
 
 /// The script that bash reads after the login profile. It is in `/dev`, which snapshots do not include.
 const AFTER_PROFILE: &str = "/dev/longshore-profile";
@@ -41,7 +43,7 @@ unset LONGSHORE_PATH
 
 pub(super) struct Defaults {
     image: StartCommand,
-    pub(super) settings: Settings,
+    settings: Settings,
     pub(super) authorities: Option<Rc<Authorities>>,
 }
 
@@ -62,12 +64,22 @@ impl Defaults {
         Self { image: start.clone(), settings: Settings::default(), authorities }
     }
 
+    pub(super) fn set(&mut self, settings: Settings) {
+        let is_first = !std::mem::replace(&mut self.settings, settings).like_docker && self.settings.like_docker;
+        if is_first && let Ok(View { owner, workdir, .. }) = self.view(None) {
+            // Docker creates the directory as root. If that fails, so does the first command.
+            drop(fs::create_dir_all(workdir));
+            self.settings.project_files.iter().filter(|_| owner.uid != 0).for_each(|mount| give(mount.into(), owner));
+        }
+    }
+
     pub(super) fn view(&self, user: Option<&str>) -> Result<View, Failure> {
         let user = user.or(self.settings.user.as_deref()).or(self.image.user.as_deref()).unwrap_or_default();
         let identity = users::find(user).map_err(|reason| Cause::UnknownUser.because(reason))?;
         let home = PathBuf::from(identity.home);
         let owner = Owner { uid: identity.uid, gid: identity.gid };
         let workdir = self.settings.workdir.as_ref().or(self.image.workdir.as_ref());
+        let workdir = workdir.map(String::as_str).or(self.settings.like_docker.then_some("/"));
         let workdir = workdir.map_or_else(|| home.clone(), |workdir| home.join(workdir));
         Ok(View { user: user.to_owned(), owner, home, workdir })
     }
@@ -91,7 +103,8 @@ impl Defaults {
         let keeps_image = start.user.is_none() && self.settings.user.is_none();
         let is_new = |name: &str| !keeps_image || self.image.env.iter().all(|(known, _)| known != name);
         let mut env = self.image.env.clone();
-        env.extend(of_user.into_iter().filter(|(name, _)| is_new(name)).map(|(name, value)| (name.to_owned(), value)));
+        let of_user = of_user.into_iter().filter(|(name, _)| !self.settings.like_docker && is_new(name));
+        env.extend(of_user.map(|(name, value)| (name.to_owned(), value)));
         env.extend(self.settings.env.clone().into_iter().chain(start.env.clone()));
         let value = |wanted: &str| env.iter().rfind(|(name, _)| name == wanted).map(|(_, value)| value.clone());
         let is_login =
@@ -99,7 +112,7 @@ impl Defaults {
         if let (true, Some(path), None) = (is_login, value("PATH"), value("BASH_ENV")) {
             env.extend([("LONGSHORE_PATH".to_owned(), path), ("BASH_ENV".to_owned(), AFTER_PROFILE.to_owned())]);
         }
-        let argv = start.argv.clone();
+        let argv = start.restart.into_iter().flat_map(restart::prefix).chain(start.argv.clone()).collect();
         let workdir = Some(workdir.display().to_string());
         Ok(StartCommand { argv, env, workdir, user: Some(view.user), ..StartCommand::default() })
     }
@@ -115,6 +128,19 @@ fn write_names() {
     for (path, text) in [("/etc/hosts", hosts), ("/etc/resolv.conf", resolver), ("/etc/hostname", name)] {
         if !fs::metadata(path).is_ok_and(|file| file.len() > 0) {
             drop(fs::write(path, text));
+        }
+    }
+}
+
+/// Gives root's files in one mount to `owner`.
+fn give(mount: PathBuf, owner: Owner) {
+    let others = mounts::read();
+    let mut paths = vec![mount];
+    while let Some(path) = paths.pop() {
+        let Some(found) = path.symlink_metadata().ok().filter(|found| found.uid() == 0) else { continue };
+        if lchown(&path, Some(owner.uid), Some(owner.gid)).is_ok() && found.is_dir() {
+            let inside = fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
+            paths.extend(inside.filter(|path| !mounts::is_mount_point(&others, path)));
         }
     }
 }

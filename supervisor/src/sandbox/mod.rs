@@ -16,7 +16,7 @@ mod life;
 mod process;
 mod processes;
 mod processors;
-mod tree;
+pub(crate) mod tree;
 mod usage;
 mod watcher;
 

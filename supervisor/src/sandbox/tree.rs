@@ -96,11 +96,12 @@ pub(super) fn signal(first: u32, number: u8) -> Result<(), Failure> {
 }
 
 /// Kills a process and its descendants. They are stopped first, because the child of a killed process could no longer
-/// be traced to its parent.
-pub(super) fn kill(first: u32) {
+/// be traced to its parent. The caller itself is spared.
+pub(crate) fn kill(first: u32) {
     let mut stopped = BTreeSet::new();
     for _ in 0..ROUNDS_MAX {
-        let new: Vec<u32> = family(first, &all()).difference(&stopped).copied().collect();
+        let new: Vec<u32> =
+            family(first, &all()).difference(&stopped).copied().filter(|pid| *pid != std::process::id()).collect();
         if new.is_empty() {
             break;
         }

@@ -5,6 +5,7 @@
 mod affinity;
 mod exec;
 mod ipc;
+mod mounts;
 mod process;
 mod ready;
 mod terminal;
@@ -12,6 +13,7 @@ mod terminal;
 pub(crate) use affinity::{affinity, current_processor, set_affinity};
 pub(crate) use exec::{ExecPlan, SpawnError, spawn};
 pub(crate) use ipc::{IpcKind, remove_ipc};
+pub(crate) use mounts::{attach_mounts, clone_mounts, enter_mounts};
 pub(crate) use process::{Reaped, Signals, acting_as, close_on_exec_all, hide, in_child, reap, signal_all};
 pub(crate) use ready::Ready;
 pub(crate) use terminal::open_terminal;

@@ -58,6 +58,27 @@ impl Sandboxes for FakeEngine {
         Ok(stream::unfold((self.clone(), container.clone()), connect).boxed())
     }
 
+    async fn program(&self, container: &ContainerName) -> Result<calls::Program, EngineError> {
+        self.enter("program").await?.supervised(container, "program").map(|_| calls::Program::default())
+    }
+
+    async fn attach(&self, _: &ContainerName, _: &ContainerName, _: std::net::Ipv4Addr) -> Result<(), EngineError> {
+        Err(EngineError::CannotStart { reason: "the fake Engine has no networks".to_owned(), exit: None })
+    }
+
+    async fn fill_volume(
+        &self,
+        _: &ContainerName,
+        _: usize,
+        _: impl tokio::io::AsyncRead + Send,
+    ) -> Result<(), EngineError> {
+        Err(EngineError::CannotStart { reason: "the fake Engine has no shared volumes".to_owned(), exit: None })
+    }
+
+    async fn seed_volume(&self, sandbox: &ContainerName, volume: usize, _: &str, _: &str) -> Result<(), EngineError> {
+        self.fill_volume(sandbox, volume, tokio::io::empty()).await
+    }
+
     async fn commit_held(&self, container: &ContainerName, snapshot: &SnapshotId) -> Result<Committed, EngineError> {
         self.enter("commit").await?.commit(container, snapshot)
     }

@@ -5,8 +5,8 @@
 //! 3. [`containers`] creates and removes containers, and says what they are given (`docs/containers.md`);
 //! 4. [`direct`] runs a command as the first process of its container;
 //! 5. [`supervised`] runs commands by a supervisor, which is the first process: this is the usual way;
-//! 6. [`namespaces`] keeps network namespaces ready for new containers, [`services`] runs containers beside a step, and
-//!    [`build`] builds images;
+//! 6. [`namespaces`] keeps network namespaces ready for new containers, [`services`] runs containers beside a step,
+//!    [`volumes`] are shared within a sandbox, and [`build`] builds images;
 //! 7. [`outputs`] reads the outputs of steps, [`snapshots`] commits what they have written, and [`layers`] moves it
 //!    between Engines;
 //! 8. [`lifecycle`] creates and destroys the containers of steps with all of these, [`setup`] prepares the Engine for a
@@ -36,6 +36,7 @@ mod shells;
 mod snapshots;
 mod supervised;
 mod traces;
+mod volumes;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

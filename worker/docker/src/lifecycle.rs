@@ -15,7 +15,7 @@ use super::api::errors::lacks_layer;
 use super::api::local_name;
 use super::parts::Parts;
 use super::supervised::volumes_of;
-use super::{containers, direct, recovery};
+use super::{containers, direct, recovery, volumes};
 
 pub(super) async fn create(parts: &Parts, spec: &ContainerSpec) -> Result<Created, EngineError> {
     let created = create_from_current_image(parts, spec).await;
@@ -67,14 +67,19 @@ async fn create_container(parts: &Parts, spec: &ContainerSpec, image: &ImageInsp
             created => break created?,
         }
     }
-    if spec.hosts.is_empty() {
+    if is_alone(spec) {
         parts.services.expect_none(&spec.name);
     }
     Ok(Created { volumes: volumes_of(image.config.as_ref()) })
 }
 
+/// Whether a container has neither services nor volumes.
+fn is_alone(spec: &ContainerSpec) -> bool {
+    spec.hosts.is_empty() && spec.command.provided.member.is_none()
+}
+
 async fn create_supervised(parts: &Parts, spec: &ContainerSpec, image: &ImageInspect) -> Result<(), EngineError> {
-    let is_plain = spec.network == Network::None && spec.hosts.is_empty() && parts.supervisors.runtime().is_none();
+    let is_plain = spec.network == Network::None && is_alone(spec) && parts.supervisors.runtime().is_none();
     // Do not give a sandbox a pooled network namespace, which it would occupy for hours. Disable Docker's network setup
     // for the sandbox instead, which makes it start just as quickly.
     let is_bare = is_plain && spec.command.provided.sandbox;
@@ -82,6 +87,10 @@ async fn create_supervised(parts: &Parts, spec: &ContainerSpec, image: &ImageIns
     let config = image.config.as_ref();
     let mut body = containers::supervised_body(spec, config, joined, parts.ipv6.is_there());
     body.network_disabled = is_bare.then_some(true);
+    if let Some(member) = &spec.command.provided.member {
+        let mounts = Box::pin(volumes::mounts(&parts.api, &spec.name, &member.mounts)).await?;
+        body.host_config.get_or_insert_default().mounts.get_or_insert_default().extend(mounts);
+    }
     let created = parts.supervisors.create(spec.name.as_str(), body, config, spec.resources).await;
     if created.is_err() {
         // Return the network namespace to the pool as clean, because nothing has run in it.
@@ -128,8 +137,12 @@ pub(super) async fn stop_idle(parts: &Parts, container: &ContainerName) -> Resul
 }
 
 pub(super) async fn destroy(parts: &Parts, container: &ContainerName) -> Result<(), EngineError> {
+    let may_have_volumes = parts.services.may_exist(container);
     shut_down(parts, container, containers::remove(&parts.api, container.as_str())).await?;
     parts.snapshots.release(container);
+    if may_have_volumes {
+        Box::pin(volumes::remove(&parts.api, container)).await?;
+    }
     parts.snapshots.drop_placeholder(container.as_str()).await;
     // Delete the images of removed snapshots, in case this container was the last to use one. A failure is only logged,
     // because the container itself was removed successfully.

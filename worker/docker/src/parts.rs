@@ -72,7 +72,7 @@ impl Parts {
         let images = Images::new(api.clone(), config_dir);
         Self {
             builds: Builds::new(api.clone(), images.clone(), Arc::clone(&proxies)),
-            services: ServiceContainers::new(api.clone(), Arc::clone(&proxies)),
+            services: ServiceContainers::new(api.clone(), Arc::clone(&supervisors), Arc::clone(&proxies)),
             images,
             direct: Direct(api.clone()),
             namespaces: Namespaces::new(api.clone(), Arc::clone(&supervisors), Arc::clone(&ipv6)),

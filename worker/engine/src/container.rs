@@ -4,7 +4,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use longshore_protocol::features::Shape;
+use longshore_protocol::features::{Member, Shape};
 use longshore_protocol::job::{Network, Resources};
 use longshore_protocol::output::Offsets;
 use longshore_protocol::{Fence, WorkerId};
@@ -36,7 +36,7 @@ pub trait Containers {
 
     /// Lists all containers that any worker has created for attempts. [`ContainerName::owner`] identifies the worker.
     /// The list omits the helper containers that [`begin`](crate::Host::begin) sets up. A container that has been
-    /// removed is still listed while its service containers exist.
+    /// removed is still listed while its services or volumes exist.
     fn containers(&self) -> impl Future<Output = Result<Vec<ContainerName>, EngineError>> + Send;
 }
 
@@ -71,6 +71,12 @@ impl ContainerName {
     /// The container name of one of this container's services.
     pub fn service(&self, service: &str) -> String {
         format!("{self}.{service}")
+    }
+
+    /// The container of a sandbox's service. It has a supervisor, and is removed with the sandbox's main container.
+    #[must_use]
+    pub fn member(&self, service: &str) -> Self {
+        Self(self.service(service))
     }
 
     /// Parses the name of a service container, and returns the name of the step's container that the service belongs
@@ -176,6 +182,10 @@ pub struct Provided {
     /// Needs a supervisor. If set, the supervisor starts no program and serves [calls](super::Sandboxes::calls)
     /// instead. A sandbox's container has its own network.
     pub sandbox: bool,
+    /// The names and volumes of a sandbox's container. Like `devices`, they are given when the container is created.
+    pub member: Option<Box<Member>>,
+    /// Whether a Docker Engine will share the container's process table. This too must be known at its creation.
+    pub docker: bool,
 }
 
 /// A file to which a command appends, and which the worker reads afterwards.

@@ -1,12 +1,14 @@
 //! Forwards a connection that a step has made without the proxy.
 
 use std::io;
+use std::net::SocketAddr;
 use std::os::fd::AsFd as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use rustix::net::sockopt::{set_socket_keepalive, set_socket_linger, set_tcp_keepidle};
+use longshore_supervisor::network::LISTENER;
+use rustix::net::sockopt::{ip_original_dst, set_socket_keepalive, set_socket_linger, set_tcp_keepidle};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, Interest, split};
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
@@ -22,7 +24,7 @@ const KEEPALIVE: Duration = Duration::from_secs(5);
 /// `uploading` is dropped when all that the step has sent is forwarded.
 pub(super) async fn forward(mut step: TcpStream, gate: Arc<Gate>, uploading: TaskTrackerToken) -> io::Result<()> {
     step.set_nodelay(true)?;
-    let target = gate.target_at(step.local_addr()?);
+    let target = gate.target_at(destination(&step)?);
     if !target.is_tunnel {
         requests::serve(step, Some(target), |target| gate.connect(target)).await;
         return Ok(());
@@ -60,6 +62,12 @@ pub(super) async fn forward(mut step: TcpStream, gate: Arc<Gate>, uploading: Tas
         set_socket_linger(&step, None)?;
     }
     Ok(())
+}
+
+/// The connections of a step's own containers arrive with a translated address.
+fn destination(step: &TcpStream) -> io::Result<SocketAddr> {
+    let address = step.local_addr()?;
+    Ok(if address == LISTENER.into() { ip_original_dst(step).map_or(address, Into::into) } else { address })
 }
 
 /// Returns whether everything was forwarded. A failed write is no error, so that the other direction can finish.

@@ -30,25 +30,38 @@ const CONNECTION_WAIT: Duration = Duration::from_secs(20);
 const BUFFER_BYTES: usize = 64 * 1024;
 
 pub(super) async fn serve<E: Engine>(context: Arc<Context<E>>, mut channel: Channel) {
-    let Ok(Order { claim, reach, commit, opens_network }) = Order::read(&mut channel).await else { return };
+    let Ok(Order { claim, reach, commit, opens_network, service, asks_for_program }) = Order::read(&mut channel).await
+    else {
+        return;
+    };
     let Some(sandbox) = context.sandboxes.find(AttemptKey::of(&claim)).await else {
         return answer(channel, Err(Cause::Gone.because(format!("worker {} does not have it", context.id)))).await;
     };
     if opens_network {
-        let opened = Box::pin(open_network(&context, &sandbox)).await;
+        let opened = Box::pin(open_networks(&context, &sandbox)).await;
         return answer(channel, opened.map(|()| Reply::Done)).await;
     }
     // After a restart, the worker learns only here that the sandbox has got a network since its start.
     if reach.egress.is_some()
-        && let Err(failure) = Box::pin(open_network(&context, &sandbox)).await
+        && let Err(failure) = Box::pin(open_networks(&context, &sandbox)).await
     {
         tracing::warn!(container = %sandbox.container, ?failure, "a sandbox is without its network");
     }
-    note_reach(&sandbox, reach);
+    for container in sandbox.with_services() {
+        note_reach(container, &reach);
+    }
+    let Some(meant) = service.map_or(Some(&sandbox), |name| sandbox.services.get(&name)) else {
+        return answer(channel, Err(Cause::NotFound.because("the sandbox has no such service"))).await;
+    };
+    if asks_for_program {
+        let program = Box::pin(context.retrying("entrypoint", || context.engine.program(&meant.container))).await;
+        return answer(channel, program.map(Reply::Program).map_err(|error| Cause::Other.because(error.to_string())))
+            .await;
+    }
     if let Some(snapshot) = commit {
         return answer(channel, Box::pin(commit_files(&context, &sandbox, &snapshot)).await).await;
     }
-    let next = timeout(CONNECTION_WAIT, async { sandbox.calls.lock().await.next().await });
+    let next = timeout(CONNECTION_WAIT, async { meant.calls.lock().await.next().await });
     let next = tokio::select! {
         biased;
         next = next => next,
@@ -61,10 +74,17 @@ pub(super) async fn serve<E: Engine>(context: Arc<Context<E>>, mut channel: Chan
     }
 }
 
+async fn open_networks<E: Engine>(context: &Context<E>, sandbox: &Served) -> Result<(), Failure> {
+    for container in sandbox.with_services() {
+        open_network(context, container).await?;
+    }
+    Ok(())
+}
+
 /// A sandbox that started without a network has no proxy, so it can get a network only by routing.
 async fn open_network<E: Engine>(context: &Context<E>, sandbox: &Served) -> Result<(), Failure> {
-    let mut has_network = sandbox.has_network.lock().await;
-    if *has_network {
+    let mut lacks_network = sandbox.lacks_network.lock().await;
+    if !*lacks_network {
         return Ok(());
     }
     let server = Server::open(&context.engine, &sandbox.container, Egress::Allow(Vec::new()), &context.config.egress);
@@ -73,16 +93,16 @@ async fn open_network<E: Engine>(context: &Context<E>, sandbox: &Served) -> Resu
         return Err(Cause::Invalid.because(format!("this sandbox cannot get a network after its start, because {why}")));
     }
     *sandbox.later_server.lock() = Some(server);
-    *has_network = true;
+    *lacks_network = false;
     sandbox.reach.send_modify(|_| ());
     Ok(())
 }
 
-fn note_reach(sandbox: &Served, reach: Reach) {
+fn note_reach(sandbox: &Served, reach: &Reach) {
     sandbox.reach.send_if_modified(|known| {
         let is_newer = known.as_ref().is_none_or(|known| known.revision < reach.revision);
         if is_newer {
-            *known = Some(reach);
+            *known = Some(reach.clone());
         }
         is_newer
     });

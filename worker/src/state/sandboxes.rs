@@ -23,19 +23,26 @@ pub(crate) struct Sandboxes {
     pub(crate) wanted: CancellationToken,
 }
 
-/// A running sandbox that is ready for API calls.
+/// A running sandbox, or one of its services, that is ready for API calls.
 pub(crate) struct Served {
     pub(crate) container: ContainerName,
     pub(crate) calls: tokio::sync::Mutex<Calls>,
     /// The network access that the coordinator last granted to the sandbox. `None` if the coordinator has sent no rules
     /// since the worker started.
     pub(crate) reach: watch::Sender<Option<Reach>>,
-    /// Whether the sandbox has a [`Server`]. This is locked while one is opened.
-    pub(crate) has_network: tokio::sync::Mutex<bool>,
+    /// Whether the container has no [`Server`] yet, and may get one. This is locked while one is opened.
+    pub(crate) lacks_network: tokio::sync::Mutex<bool>,
     /// The server of a sandbox that started without a network. Its task takes it at the next change of `reach`.
     pub(crate) later_server: Mutex<Option<Box<Server>>>,
     /// Cancelled when the sandbox no longer accepts calls.
     pub(crate) ended: CancellationToken,
+    pub(crate) services: BTreeMap<String, Arc<Served>>,
+}
+
+impl Served {
+    pub(crate) fn with_services(&self) -> Vec<&Self> {
+        std::iter::once(self).chain(self.services.values().map(Arc::as_ref)).collect()
+    }
 }
 
 impl Sandboxes {

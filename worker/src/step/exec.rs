@@ -13,15 +13,14 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::features::network;
-use super::features::{limits, sandboxes};
+use super::features::sandboxes::{self, OpenSandbox};
+use super::features::{limits, network};
 use super::task::{End, Task, unless_stopped};
 use super::{exclusive, features};
 use crate::egress::Server;
 use crate::metrics::{PHASE_SECONDS, QUEUE_TO_START_SECONDS};
 use crate::state::context::Context;
 use crate::state::handle::{AttemptHandle, SpoolProgress};
-use crate::state::sandboxes::Served;
 use crate::state::stop::StopReason;
 
 /// How long to wait for a stopped command's exit status while its output makes no progress. The status normally arrives
@@ -112,7 +111,7 @@ async fn start_when_free<E: Engine>(
     let mut busy_since = None;
     loop {
         let lease = exclusive::wait_for_go(context, task).await?;
-        let path = match start(context, task, &CommandSpec { lease, ..features::command_of(task) }).await {
+        let path = match start(context, task, &CommandSpec { lease, ..features::command_of(context, task) }).await {
             Err(EngineError::Busy { path }) => path,
             started => return Ok(started),
         };
@@ -142,6 +141,7 @@ async fn start<E: Engine>(context: &Context<E>, task: &Task, command: &CommandSp
 /// P10: resumes watching a command that was started before the worker's restart. `ran` is the time since the command
 /// started.
 pub(super) async fn resume<E: Engine>(context: &Context<E>, task: &mut Task, running: Running, ran: Duration) -> End {
+    task.started = true;
     match listen(context, task).await {
         Ok(listeners) => follow(context, task, running, ran, listeners).await,
         Err(end) => end,
@@ -152,7 +152,7 @@ pub(super) async fn resume<E: Engine>(context: &Context<E>, task: &mut Task, run
 /// sandbox.
 struct Listeners {
     server: Option<Box<Server>>,
-    sandbox: Option<Arc<Served>>,
+    sandbox: Option<OpenSandbox>,
 }
 
 async fn listen<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<Listeners, End> {
@@ -164,7 +164,7 @@ async fn follow<E: Engine>(
     task: &mut Task,
     running: Running,
     ran: Duration,
-    Listeners { mut server, sandbox }: Listeners,
+    Listeners { mut server, mut sandbox }: Listeners,
 ) -> End {
     task.started = true;
     let now = Instant::now();
@@ -172,13 +172,13 @@ async fn follow<E: Engine>(
     let timeout = Duration::from_millis(task.job.spec.timeout_ms);
     let started = started(task, ran);
     if let Some(sandbox) = &sandbox {
-        context.sandboxes.serve(task.attempt.key, Arc::clone(sandbox));
+        context.sandboxes.serve(task.attempt.key, Arc::clone(&sandbox.served));
         task.slot_to_start = None;
     }
     let stop = task.attempt.stop.clone();
     let attended = async {
-        match &sandbox {
-            Some(sandbox) => Box::pin(sandboxes::attend(context, sandbox, &mut server, stop)).await,
+        match &mut sandbox {
+            Some(sandbox) => Box::pin(sandbox.attend(context, &mut server, stop)).await,
             None => network::serve(server.as_deref_mut()).await,
         }
     };
@@ -186,15 +186,18 @@ async fn follow<E: Engine>(
         biased;
         // This branch has priority, so that a shutdown does not stop a sandbox that should keep running across the
         // worker's restart.
-        () = attended => None,
-        followed = write_output_until_end(context, task, running, started, began + timeout) => Some(followed),
+        end = attended => Err(end),
+        followed = write_output_until_end(context, task, running, started, began + timeout) => Ok(followed),
     };
     if sandbox.is_some() {
         context.sandboxes.remove(task.attempt.key);
     }
-    let Some(followed) = followed else {
-        task.is_left = true;
-        return End::stopped(StopReason::Shutdown, InfraStage::Exec);
+    let followed = match followed {
+        Ok(followed) => followed,
+        Err(end) => {
+            task.is_left = end.is_none();
+            return end.unwrap_or_else(|| End::stopped(StopReason::Shutdown, InfraStage::Exec));
+        }
     };
     let took = began.elapsed();
     let (ended, may_still_run) = match followed {
@@ -217,6 +220,9 @@ async fn follow<E: Engine>(
     if let Some(server) = server {
         let has_ended_by_itself = matches!(ended, Ended::Exited(Ok(exit)) if !exit.out_of_lease);
         Box::pin(network::close(server, task, has_ended_by_itself)).await;
+    }
+    if let Some(sandbox) = sandbox {
+        Box::pin(sandbox.close(task)).await;
     }
     limits::report_output(task).await;
     let end = limits::report(task, hit, end_of(context, ended, timeout)).await;
@@ -414,7 +420,7 @@ fn exit_of(received: Result<Result<Exit, EngineError>, oneshot::error::RecvError
     received.unwrap_or_else(|_| Err(missing()))
 }
 
-fn started(task: &Task, ran: Duration) -> Started {
+pub(super) fn started(task: &Task, ran: Duration) -> Started {
     let ran_ms = u64::try_from(ran.as_millis()).unwrap_or(u64::MAX);
     let queue_to_start_ms = now_ms().saturating_sub(task.job.dispatched_at_ms).saturating_sub(ran_ms);
     if ran.is_zero() {

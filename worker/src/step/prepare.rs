@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::admit::admit;
 use super::features::sources::Staged;
 use super::features::sources::stage::{self, StagedSnapshot};
-use super::features::{self, builds, inputs};
+use super::features::{self, builds, inputs, members};
 use super::task::{End, Task, record_phase, unless_stopped};
 use super::{exclusive, image};
 use crate::disk::records::AttemptKey;
@@ -27,6 +27,8 @@ pub(super) enum Prepared {
     Container,
     /// The Engine has the snapshot of the step's cache key: nothing has to run.
     Cached(SnapshotId),
+    /// The step needs no container, because it only pushes the ordinary image with this name.
+    Image(String),
 }
 
 /// Prepares the step's container. An `Err` says how the attempt ended before its command could start.
@@ -71,6 +73,9 @@ async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> 
         Base::Image { reference, pinned } => {
             let Image { id, hash } = find_image(context, task, &reference, pinned).await?;
             task.image = Some(hash);
+            if task.job.spec.features.push.is_some() {
+                return Ok(Prepared::Image(id.0));
+            }
             if let Some(id) = find_cached(context, task).await? {
                 return Ok(Prepared::Cached(id));
             }
@@ -101,6 +106,12 @@ async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> 
                 task.workspace.inherit(context, &task.attempt, &task.job, &parent, snapshot, &mut task.spool).await;
             match inherited.map_err(|error| End::infra(InfraStage::Prepare, error.to_string()))? {
                 Inherited::Container => {}
+                Inherited::Snapshot(fork) if task.job.spec.features.push.is_some() => {
+                    if task.job.spec.features.tracked_sources.as_ref().is_some_and(|it| it.update.is_some()) {
+                        return Err(End::infra(InfraStage::Prepare, "the cached parent's sources cannot be updated"));
+                    }
+                    return image_to_push(context, task, fork.snapshot).await;
+                }
                 Inherited::Snapshot(fork) => {
                     create_container(context, task, fork.snapshot.to_string()).await?;
                     task.workspace.join(context, &task.job, *fork).await;
@@ -137,8 +148,19 @@ async fn start_from_staged<E: Engine>(
     if staged.is_new || task.job.spec.features.row.is_none() {
         task.staged = Some(Box::new(staged.id.clone()));
     }
+    if task.job.spec.features.push.is_some() {
+        return image_to_push(context, task, staged.id.clone()).await;
+    }
     start_from(context, task, staged.id.to_string(), fork).await?;
     inject_files(context, task, Some(staged.has)).await.map(|()| Prepared::Container)
+}
+
+async fn image_to_push<E: Engine>(
+    context: &Context<E>,
+    task: &mut Task,
+    snapshot: SnapshotId,
+) -> Result<Prepared, End> {
+    ensure_form(context, task, snapshot.as_str()).await.map(|()| Prepared::Image(snapshot.0))
 }
 
 /// Reuses an idle container of the step's group of siblings (`fork`), or else creates a container from `image`.
@@ -179,15 +201,20 @@ async fn find_cached<E: Engine>(context: &Context<E>, task: &Task) -> Result<Opt
     }
 }
 
+/// Makes a snapshot the kind of image that the step needs.
+async fn ensure_form<E: Engine>(context: &Context<E>, task: &mut Task, image: &str) -> Result<(), End> {
+    let snapshot = SnapshotId(image.to_owned());
+    let copy = commit::ensure_form(context, &snapshot, policy::base_form(&task.job));
+    match unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, copy).await? {
+        Err(error @ EngineError::NoImage { .. }) => Err(image_lost(context, task, image.to_owned(), error).await),
+        copied => copied.map_err(End::unprepared),
+    }
+}
+
 async fn create_container<E: Engine>(context: &Context<E>, task: &mut Task, image: String) -> Result<(), End> {
     check_stop(&task.attempt.stop)?;
     if SnapshotId::is_named_by(&image) {
-        let snapshot = SnapshotId(image.clone());
-        let copy = commit::ensure_form(context, &snapshot, policy::base_form(&task.job));
-        match unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, copy).await? {
-            Err(error @ EngineError::NoImage { .. }) => return Err(image_lost(context, task, image, error).await),
-            copied => copied.map_err(End::unprepared)?,
-        }
+        ensure_form(context, task, &image).await?;
     }
     if task.job.spec.features.entrypoint {
         task.entrypoint = match context.retrying("entrypoint", || context.engine.entrypoint(&image)).await {
@@ -195,12 +222,15 @@ async fn create_container<E: Engine>(context: &Context<E>, task: &mut Task, imag
             Err(error @ EngineError::NoImage { .. }) => return Err(image_lost(context, task, image, error).await),
             Err(error) => return Err(End::unprepared(error)),
         };
-        if features::command_of(task).argv.is_empty() {
+        if features::command_of(context, task).argv.is_empty() {
             return Err(End::error("the step has no command, and its image has neither an ENTRYPOINT nor a CMD"));
         }
     }
+    if !task.job.spec.features.members().is_empty() {
+        Box::pin(members::prepare(context, task, &image)).await?;
+    }
     let Created { volumes } =
-        match task.workspace.create(context, &task.job, image.clone(), features::command_of(task)).await {
+        match task.workspace.create(context, &task.job, image.clone(), features::command_of(context, task)).await {
             Ok(created) => created,
             Err(error @ EngineError::NoImage { .. }) => return Err(image_lost(context, task, image, error).await),
             Err(EngineError::CannotStart { reason, .. }) if !task.job.spec.features.shape.is_empty() => {

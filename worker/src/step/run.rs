@@ -128,6 +128,7 @@ async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: Found
                 Ok(()) => exec::exec(context, task).await,
                 Err(end) => end,
             },
+            Ok(Prepared::Image(image)) => return Box::pin(features::push::run(context, task, &image)).await,
             Ok(Prepared::Cached(id)) => {
                 return End { cached: true, snapshot: Some(id), ..End::of(Outcome::Passed) };
             }

@@ -23,14 +23,16 @@ pub(super) struct Manifest {
 impl Manifest {
     /// Encodes the manifest as JSON. It includes the snapshot's name, so that deleting it never deletes the manifest of
     /// another snapshot with the same content.
-    pub(super) fn encode(&self, snapshot: &SnapshotId) -> Bytes {
-        let manifest = serde_json::json!({
+    pub(super) fn encode(&self, snapshot: Option<&SnapshotId>) -> Bytes {
+        let mut manifest = serde_json::json!({
             "schemaVersion": 2,
             "mediaType": MANIFEST_TYPE,
             "config": self.config,
             "layers": self.layers,
-            "annotations": {"longshore.snapshot": snapshot},
         });
+        if let Some(snapshot) = snapshot {
+            manifest["annotations"] = serde_json::json!({"longshore.snapshot": snapshot});
+        }
         manifest.to_string().into()
     }
 }

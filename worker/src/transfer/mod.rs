@@ -11,6 +11,8 @@
 //! 2. [`push`] and [`fetch`] do the work, using the state in [`shared`]; [`expire`] cleans the registry;
 //! 3. [`pack`] and [`unpack`] convert one layer, [`upload`] sends it to a [`target`], and a [`manifest`] names it;
 //! 4. [`progress`] decides what is retried.
+//!
+//! [`publish`] uses the same parts to push an image to a user's registry.
 
 mod expire;
 mod fetch;
@@ -18,6 +20,7 @@ mod manifest;
 mod orders;
 mod pack;
 mod progress;
+mod publish;
 mod push;
 mod shared;
 mod target;
@@ -25,3 +28,5 @@ mod unpack;
 mod upload;
 
 pub(crate) use self::orders::{Order, Orders};
+pub(crate) use self::progress::TransferError;
+pub(crate) use self::publish::Publication;

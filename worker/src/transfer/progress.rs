@@ -23,7 +23,7 @@ const WAIT_MAX: Duration = Duration::from_mins(10);
 const LISTED_MAX: usize = 16;
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum TransferError {
+pub(crate) enum TransferError {
     #[error(transparent)]
     Engine(#[from] EngineError),
     #[error(transparent)]

@@ -183,7 +183,7 @@ async fn push_manifest<E: Engine>(
     manifest: Manifest,
     progress: &mut Progress,
 ) -> Result<Location, TransferError> {
-    let encoded = manifest.encode(snapshot);
+    let encoded = manifest.encode(Some(snapshot));
     let blob = Descriptor::of(MANIFEST_TYPE, &encoded);
     let content = Content::Memory(encoded);
     let Target::Registry(registry) = target else {

@@ -96,7 +96,7 @@ impl Workspace {
     ) -> Result<Created, EngineError> {
         let name = self.container.clone();
         let MadeWith { tenant, network, shape } = self.made_with.clone();
-        let hosts = job.spec.features.services.iter().map(|service| service.name.clone()).collect();
+        let hosts = job.spec.features.sidecars().map(|service| service.name.clone()).collect();
         let spec = ContainerSpec { name, image, command, resources: job.spec.resources, network, tenant, shape, hosts };
         if policy::expects_exchange(job) {
             context.engine.expect_snapshot(&spec.name);

@@ -13,6 +13,11 @@ use crate::state::context::Context;
 /// could create the container after the worker has tried to remove it.
 pub(crate) async fn create<E: Engine>(context: &Context<E>, spec: &ContainerSpec) -> Result<Created, EngineError> {
     context.containers.add(&spec.name);
+    create_anew(context, spec).await
+}
+
+/// Like [`create`], for a container that is removed together with another.
+pub(crate) async fn create_anew<E: Engine>(context: &Context<E>, spec: &ContainerSpec) -> Result<Created, EngineError> {
     let call = || async {
         let _permit = context.call_limits.start.acquire().await;
         match context.engine.create(spec).await {

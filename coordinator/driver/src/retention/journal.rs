@@ -85,6 +85,8 @@ impl KeptRun {
                     let sources = pipeline.steps.iter().flat_map(|step| &step.sources);
                     named.blobs.extend(sources.flat_map(SourceDir::blobs).map(|(hash, _)| hash.clone()));
                     named.blobs.extend(pipeline.builds().filter_map(|build| Some(build.blob.clone()?.0)));
+                    let mounts = pipeline.steps.iter().flat_map(|step| step.spec.features.volume_mounts());
+                    named.blobs.extend(mounts.filter_map(|mount| Some(mount.files.clone()?.0)));
                     named.blobs.extend(pipeline.row_blobs().map(|(hash, _)| hash.clone()));
                     let caches = pipeline.steps.iter().flat_map(|step| &step.spec.features.shape.caches);
                     self.cache_keys.extend(caches.map(|cache| cache.key.clone()));

@@ -76,6 +76,11 @@ impl Directory {
         &self.base
     }
 
+    /// Whether a path leads to anything.
+    pub fn has(&self, path: &str) -> bool {
+        self.follow(&self.base.join(path)).is_ok()
+    }
+
     pub(super) fn scratch(&self) -> &Path {
         &self.scratch
     }

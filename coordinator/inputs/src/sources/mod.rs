@@ -30,5 +30,5 @@ pub use self::cache_files::hash as hash_files;
 pub use self::directory::{Directory, Unfetched};
 pub use self::error::SourceError;
 pub use self::index::Indexes;
-pub use self::pack::Packed;
+pub use self::pack::{Packed, pack_path};
 pub use self::pipeline::Sources;

@@ -65,7 +65,8 @@ impl Packed {
         Ok(Self::of_file(file, BlobHash::of(&bytes), bytes.len() as u64))
     }
 
-    pub(super) fn blob(&self) -> Blob {
+    /// The hash and the size.
+    pub fn blob(&self) -> Blob {
         (self.hash.clone(), self.bytes)
     }
 
@@ -97,6 +98,26 @@ pub(super) fn pack_some<'d>(base: &'d Directory, dir: &'d Path, filter: Filter<'
     let mut packer = Packer { filter: Some(filter), ..Packer::new(base, dir)? };
     packer.add_all()?;
     packer.finish()
+}
+
+/// Packs a directory's content, or a file alone under its own name. In the second case that name is returned too. As
+/// for a bind mount, a missing path is an empty directory.
+pub fn pack_path(base: &Directory, path: &str) -> Result<(Packed, Option<String>), SourceError> {
+    let path = base.path().join(path);
+    let Ok(real) = base.follow(&path) else {
+        // A link that leads out of the project must not pass for an empty directory.
+        let first_missing = path.ancestors().take_while(|it| base.follow(it).is_err()).last();
+        if first_missing.is_none_or(Path::is_symlink) {
+            return Err(SourceError::Missing { path });
+        }
+        return Ok((Packer::new(base, &path)?.finish()?, None));
+    };
+    let Some((dir, name)) = real.parent().zip(real.file_name()).filter(|_| real.is_file()) else {
+        return Ok((pack(base, &real, None)?, None));
+    };
+    let mut packer = Packer::new(base, dir)?;
+    packer.add_path(&real)?;
+    Ok((packer.finish()?, Some(name.to_string_lossy().into_owned())))
 }
 
 /// Every entry, sorted by name, a directory before its content.

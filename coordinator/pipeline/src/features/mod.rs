@@ -3,10 +3,12 @@
 
 pub(crate) mod builds;
 pub(crate) mod caches;
+pub(crate) mod docker;
 pub(crate) mod for_each;
 pub(crate) mod network;
 pub(crate) mod outputs;
 pub(crate) mod pull;
+pub(crate) mod push;
 pub(crate) mod reports;
 pub(crate) mod secrets;
 pub(crate) mod services;
@@ -28,6 +30,7 @@ pub(crate) fn check(features: &Features) -> Check {
         secrets,
         services,
         build,
+        push,
         entrypoint: _,
         shape,
         fresh: _,
@@ -57,6 +60,8 @@ pub(crate) fn check(features: &Features) -> Check {
     outputs::check("junit", junit)?;
     secrets::check(secrets, &shape.caches)?;
     services::check(services)?;
+    features.sidecars().try_for_each(|service| services::check_name(&service.name))?;
+    push.as_deref().map_or(Ok(()), push::check)?;
     build.as_deref().map_or(Ok(()), builds::check)?;
     shape::check(shape)
 }

@@ -2,6 +2,7 @@
 
 use indexmap::IndexMap;
 use longshore_protocol::features::{Probe, Service, Shape};
+use longshore_protocol::job::Resources;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -12,9 +13,6 @@ use crate::matrix::Values;
 use crate::reader::{Reader, all};
 use crate::syntax::scalars::{DurationText, Either, Scalar, Templated};
 use crate::syntax::tree::Node;
-
-/// The default time for a service to become ready. Databases take seconds, and a JVM on a busy host takes a minute.
-const READY_DEFAULT_MS: u64 = 120_000;
 
 /// A container beside a step.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -79,13 +77,7 @@ fn read_one(
     let image = builds::read(reader, named, &raw.image, node.get("image"), values);
     let command = reader.words(&raw.command, node.get("command"), values);
     let env = reader.variables(&raw.env, node.get("env"), values);
-    let mut own_limits = Limits::new(None);
-    let place = node.get("resources");
-    let shape = shape::read(reader, &[(&raw.resources, place)], &mut own_limits, values);
-    let shape = shape.filter(|shape| reader.check(no_gpus(shape), place.and_then(|it| it.get("gpus"))).is_some());
-    let no_disk =
-        raw.resources.disk.as_ref().map_or(Ok(()), |_| Err("only a step can have a limit on the `disk`".to_owned()));
-    let shape = reader.check(no_disk, place.and_then(|it| it.get("disk"))).and(shape);
+    let sizes = read_resources(reader, &raw.resources, node, values);
     let ready = raw.ready.as_ref().zip(node.get("ready"));
     let probe =
         ready.map_or(Some(None), |(ready, place)| read_probe(reader, &raw.name, ready, place, values).map(Some));
@@ -94,8 +86,7 @@ fn read_one(
         reader.duration(timeout, ready.and_then(|(_, place)| place.get("timeout")), values, limits::timeout_ms);
     let () = has_name?;
     let (image, build) = image?;
-    let shape = shape?;
-    let resources = own_limits.known.resources;
+    let (resources, shape) = sizes?;
     Some(Service {
         name: raw.name.clone(),
         image,
@@ -103,11 +94,27 @@ fn read_one(
         command: command?,
         env: env?,
         probe: probe?,
-        ready_timeout_ms: timeout_ms?.unwrap_or(READY_DEFAULT_MS),
+        ready_timeout_ms: timeout_ms?.unwrap_or(Service::READY_DEFAULT_MS),
         resources,
         shape,
         privileged: raw.privileged.unwrap_or_default(),
+        docker: false,
     })
+}
+
+pub(super) fn read_resources(
+    reader: &mut impl Reader,
+    raw: &RawResources,
+    node: &Node,
+    values: &Values,
+) -> Option<(Resources, Shape)> {
+    let mut own_limits = Limits::new(None);
+    let place = node.get("resources");
+    let shape = shape::read(reader, &[(raw, place)], &mut own_limits, values);
+    let shape = shape.filter(|shape| reader.check(no_gpus(shape), place.and_then(|it| it.get("gpus"))).is_some());
+    let no_disk = raw.disk.as_ref().map_or(Ok(()), |_| Err("only a step can have a limit on the `disk`".to_owned()));
+    let shape = reader.check(no_disk, place.and_then(|it| it.get("disk"))).and(shape);
+    Some((own_limits.known.resources, shape?))
 }
 
 fn read_probe(
@@ -154,7 +161,9 @@ pub(super) fn check(services: &[Service]) -> Check {
 }
 
 fn check_one(service: &Service) -> Check {
-    check_name(&service.name)?;
+    if service.docker && !service.privileged {
+        return Err("a Docker Engine must be privileged".to_owned());
+    }
     service.build.as_deref().map_or_else(|| limits::image(&service.image), builds::check)?;
     service.command.iter().try_for_each(|word| limits::arg("an argument", word, 0))?;
     limits::env(&service.env)?;
@@ -172,7 +181,7 @@ fn no_gpus(shape: &Shape) -> Check {
     if shape.gpus > 0 { Err("a service has no `gpus`: only the step's command gets them".to_owned()) } else { Ok(()) }
 }
 
-fn check_name(name: &str) -> Check {
+pub(super) fn check_name(name: &str) -> Check {
     let is_valid = name.starts_with(|c: char| c.is_ascii_lowercase())
         && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-')
         && name.len() <= 63

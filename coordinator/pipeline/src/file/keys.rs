@@ -15,9 +15,11 @@ use serde_json::json;
 use super::nested_keys::{RawMatrix, RawParameter, RawRunGroup};
 use crate::features::builds::RawImage;
 use crate::features::caches::RawCacheDir;
+use crate::features::docker::RawDocker;
 use crate::features::for_each::RawForEach;
 use crate::features::network::RawNetwork;
 use crate::features::outputs::RawInput;
+use crate::features::push::RawPush;
 use crate::features::reports::RawReports;
 use crate::features::secrets::RawSecret;
 use crate::features::services::RawService;
@@ -130,6 +132,8 @@ pub(crate) struct RawDefaults {
     pub(crate) secrets: Option<Vec<Either<String, RawSecret>>>,
     /// Containers beside every step. Each step gets its own.
     pub(crate) services: Option<Vec<RawService>>,
+    /// Whether every step gets its own Docker Engine.
+    pub(crate) docker: Option<Either<bool, RawDocker>>,
 }
 
 /// One command in one container.
@@ -187,6 +191,12 @@ pub(crate) struct RawStep {
     pub(crate) secrets: Option<Vec<Either<String, RawSecret>>>,
     /// Containers that run beside the step, which reaches them by their names.
     pub(crate) services: Option<Vec<RawService>>,
+    /// `true`: the step gets its own Docker Engine, which sees the step's files and shares its network. This makes the
+    /// step root on its host, so the worker needs `--allow-privileged`.
+    pub(crate) docker: Option<Either<bool, RawDocker>>,
+    /// Pushes the step's `image`, or the files of the step in `from`, to a registry. The step runs no command, and has
+    /// the values `digest` and `image`.
+    pub(crate) push: Option<RawPush>,
     /// Directories that stay on the host between runs and are not included in snapshots.
     pub(crate) caches: Option<Vec<RawCacheDir>>,
     /// Whether the image's own entrypoint runs, with `command` as its arguments; `false` by default.

@@ -45,7 +45,7 @@ const OTHER_NAMES: [(&[&str], &str, Option<&str>); 32] = [
     (&["timeout_in_minutes", "timeout_minutes"], "timeout", Some("use `timeout` with a unit: `timeout: 10m`")),
     (&["environment", "envs", "variables", "vars"], "env", None),
     (&["cwd", "dir", "directory", "working_dir", "working_directory", "workingdir"], "workdir", None),
-    (&["container", "docker", "docker_image"], "image", None),
+    (&["container", "docker_image"], "image", None),
     (&["id", "label", "title"], "name", None),
     (&["array", "arrays", "parallel", "strategy"], "matrix", None),
     (&["dataset", "each", "loop", "rows", "with_items"], "for_each", None),

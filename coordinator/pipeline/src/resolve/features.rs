@@ -4,7 +4,7 @@
 use longshore_protocol::features::{Features, Shape};
 
 use super::resolver::Resolver;
-use crate::features::{caches, outputs, pull, reports, secrets, services, shape};
+use crate::features::{caches, docker, outputs, pull, reports, secrets, services, shape};
 use crate::file::keys::RawStep;
 use crate::matrix::Values;
 use crate::reader::Reader as _;
@@ -28,6 +28,8 @@ impl Resolver<'_> {
         let secrets = secrets::read(self, either(step.secrets.as_ref(), defaults.secrets.as_ref()), of_secrets, values);
         let services = either(step.services.as_ref(), defaults.services.as_ref());
         let services = services::read(self, named, services, of_services, values);
+        let engine = step.docker.as_ref().or(defaults.docker.as_ref()).zip(self.own_or_default(node, "docker"));
+        let services = services.and_then(|services| docker::add(self, named, engine, values, services));
         let caches = caches::read(self, either(step.caches.as_ref(), defaults.caches.as_ref()), of_caches, values)?;
         let shape = Shape { caches, sudo: step.sudo.or(defaults.sudo).unwrap_or_default(), ..shape };
         self.check(shape::check(&shape), of_caches)?;

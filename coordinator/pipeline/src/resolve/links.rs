@@ -82,7 +82,9 @@ pub(super) fn of_steps(
 fn texts(step: &Node) -> impl Iterator<Item = &Node> {
     let values = ["env", "matrix"].into_iter().filter_map(|key| step.get(key)).flat_map(Node::entries);
     let words = step.get("command").map(Node::items).unwrap_or_default();
-    values.map(|entry| &entry.node).chain(words).chain(step.get("run")).chain(step.get("image"))
+    let names =
+        step.get("push").and_then(|push| push.get("to")).into_iter().flat_map(|to| to.items().iter().chain([to]));
+    values.map(|entry| &entry.node).chain(words).chain(names).chain(step.get("run")).chain(step.get("image"))
 }
 
 /// Finds the step references in a value. Invalid expressions are skipped here, and reported when they are rendered.

@@ -23,6 +23,7 @@ mod misplaced;
 mod names;
 mod pairing;
 mod parameters;
+mod push;
 mod resolver;
 mod results;
 mod rows;

@@ -118,7 +118,9 @@ impl Resolver<'_> {
     fn hands_out_files(&mut self, link: &Link) -> bool {
         let other = &self.raw.steps[link.target.step()];
         let services = other.services.as_ref().or(self.raw.defaults.services.as_ref());
-        let has_files = !other.outputs.is_empty() || services.is_some_and(|services| !services.is_empty());
+        let has_docker = other.docker.is_some() || self.raw.defaults.docker.is_some();
+        let has_files =
+            !other.outputs.is_empty() || has_docker || services.is_some_and(|services| !services.is_empty());
         if !has_files {
             let error = Diagnostic::new(format!("`{}` has no `outputs`", other.name));
             let error = error.at(link.span.clone(), "has no output files").may_follow();

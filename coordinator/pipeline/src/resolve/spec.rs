@@ -60,7 +60,7 @@ impl Resolver<'_> {
         let (network, egress) =
             network::read(self, step.network.as_ref().or(defaults.network.as_ref()), place("network"), values)?;
         timeout.and(shape)?;
-        Some(StepSpec {
+        let spec = StepSpec {
             command: command?,
             env: env?,
             workdir: workdir?,
@@ -74,10 +74,14 @@ impl Resolver<'_> {
             network,
             pool: pool?,
             features: Features { egress, ..features? },
-        })
+        };
+        if let Some(push) = &step.push { self.pushing(spec, push, node, values) } else { Some(spec) }
     }
 
     fn command(&mut self, step: &RawStep, node: &Node, values: &Values) -> Option<Command> {
+        if let Some(push) = node.get("push") {
+            return self.names_to_push(push.get("to")?, values);
+        }
         let (command, templates, place) = match (&step.run, &step.command) {
             (Some(script), _) => {
                 let default = || vec!["/bin/sh".to_owned(), "-e".to_owned()];
@@ -140,7 +144,7 @@ impl Resolver<'_> {
     /// steps inherit those files.
     pub(super) fn sources(&mut self, step: &RawStep, node: &Node, values: &Values) -> Option<Vec<SourceDir>> {
         let (written, place) = match (&step.sources, &step.from) {
-            (None, None) => (&self.raw.defaults.sources, self.own_or_default(node, "sources")),
+            (None, None) if step.push.is_none() => (&self.raw.defaults.sources, self.own_or_default(node, "sources")),
             (own, _) => (own, node.get("sources")),
         };
         let written = written.as_deref().unwrap_or_default();

@@ -11,7 +11,7 @@ use super::names::{Link, Target};
 use super::resolver::Resolver;
 use crate::deferred::Deferred;
 use crate::diagnostic::Diagnostic;
-use crate::file::keys::RawStep;
+use crate::file::keys::{RawCache, RawStep};
 use crate::limits;
 use crate::matrix::{self, Values};
 use crate::model::{Parent, PlannedStep};
@@ -149,6 +149,18 @@ impl Resolver<'_> {
         let at = link.target.step();
         let parent = &self.raw.steps[at];
         let expansion = &self.expansions[at];
+        if parent.push.is_some() {
+            let error =
+                Diagnostic::new(format!("`{}` cannot continue from `{}`, which only pushes", step.name, parent.name));
+            self.diagnostics.add(error.at(link.span.clone(), "no files of its own").hint("put it under `needs`"));
+            return None;
+        }
+        if step.push.is_some() && matches!(&parent.cache, Some(RawCache::Rule(rule)) if rule.only_files == Some(true)) {
+            let error = Diagnostic::new(format!("`{}` lacks some of its sources, so it cannot be pushed", parent.name));
+            self.diagnostics
+                .add(error.at(link.span.clone(), "has `only_files`").hint("push a step that continues from it"));
+            return None;
+        }
         if expansion.computed.is_some() {
             let error = Diagnostic::new(format!(
                 "`{}` cannot continue from `{}`: its matrix is computed",

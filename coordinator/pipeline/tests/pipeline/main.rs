@@ -388,6 +388,8 @@ fn schema_keys() -> BTreeMap<String, BTreeSet<String>> {
         ("secrets", &step["secrets"]["items"]["properties"]),
         ("caches", &step["caches"]["items"]["properties"]),
         ("services", &step["services"]["items"]["properties"]),
+        ("docker", &step["docker"]["properties"]),
+        ("steps.push", &step["push"]["properties"]),
         ("ready", &step["services"]["items"]["properties"]["ready"]["properties"]),
     ];
     let keys = |schema: &serde_json::Value| schema.as_object().expect("an object").keys().cloned().collect();
@@ -412,7 +414,10 @@ fn the_docs_name_exactly_the_keys_of_the_schema() {
 #[test]
 fn every_example_in_the_docs_is_a_valid_pipeline() {
     let read = |page| fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(page)).unwrap();
-    let text = ["../../README.md", "../../docs/tutorial.md", "../../docs/reference/pipeline.md"].map(read).concat();
+    let text =
+        ["../../README.md", "../../docs/tutorial.md", "../../docs/reference/pipeline.md", "../../docs/guides/push.md"]
+            .map(read)
+            .concat();
     let examples: Vec<_> = text.split("```yaml\n").skip(1).map(|rest| rest.split("```").next().unwrap()).collect();
     assert!(!examples.is_empty());
     for example in examples {

@@ -58,9 +58,13 @@ pub async fn step_definition(
 /// them as secrets.
 fn without_values(mut step: PlannedStep) -> PlannedStep {
     let of_services = step.spec.features.services.iter_mut().flat_map(|service| service.env.values_mut());
-    step.spec.env.values_mut().chain(of_services).for_each(|value| "…".clone_into(value));
+    let of_push = step.spec.features.push.iter_mut().flat_map(|push| push.env.values_mut());
+    step.spec.env.values_mut().chain(of_services).chain(of_push).for_each(|value| "…".clone_into(value));
     step.deferred = None;
     step.spec.features.build = None;
+    for service in &mut step.spec.features.services {
+        service.build = None;
+    }
     step
 }
 

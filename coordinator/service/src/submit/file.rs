@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use longshore_core::view::RunSummary;
 use longshore_documents::accounts::Usage;
-use longshore_inputs::sources::{Archive, Sources, Uploaded};
+use longshore_inputs::sources::{Archive, Packed, Sources, Uploaded};
 use longshore_pipeline::{Git, Pipeline, Planned, Submission, locate, normalized, parse_for, validate};
 use longshore_protocol::process::blocking;
 use longshore_protocol::{BlobHash, RunId};
@@ -93,28 +93,11 @@ impl Service {
             return Ok((false, self.summary_if_same(&ticket, known, request_hash).await?));
         }
         self.live.as_ref().ok_or(ServiceError::ReadOnly)?;
-        let turn = Arc::clone(&self.planning).acquire_owned().await;
-        let archive = match &file.options.archive {
-            Some(hash) => {
-                self.renew_blob(&ticket.tenant, hash).await?.ok_or(ServiceError::NotFound("archive"))?;
-                let (pieces, _) = self.blobs.read(hash).await?.ok_or(ServiceError::NotFound("archive"))?;
-                Some(SyncIoBridge::new(StreamReader::new(pieces)))
-            }
-            None => None,
-        };
-        let scratch = self.blobs.scratch();
         let text = file.text.clone();
         let named = file.options.archive.clone();
-        let bytes_max = self.blobs.bytes_max();
-        let (planned, sources) = blocking(move || {
-            // Hold the semaphore permit inside this blocking task, because the task keeps running even if the client
-            // disconnects.
-            let _turn = turn;
-            let base = file.options.directory.as_deref().unwrap_or_default();
-            let archive = archive.map(|tar| Archive::unpack(tar, base, &scratch, bytes_max));
-            file.plan(run, archive.transpose().map_err(|error| unusable(&error))?)
-        })
-        .await?;
+        let base = file.options.directory.clone().unwrap_or_default();
+        let (planned, sources) =
+            self.in_archive(&ticket.tenant, named.as_ref(), base, move |archive| file.plan(run, archive)).await?;
         check_reserved(&planned.pipeline)?;
         planned
             .warnings
@@ -125,6 +108,42 @@ impl Service {
         let planned = PlannedFile { pipeline: planned.pipeline, sources, name: FILE_NAME, text: &text };
         let submitted = self.submit_planned(ticket, planned, request_hash).await;
         submitted.inspect(|_| self.uploads.release(&tenant, &named))
+    }
+
+    /// Unpacks a tenant's archive, if there is one, and runs blocking `work` on it. `base` is a directory in it.
+    pub async fn in_archive<T: Send + 'static>(
+        &self,
+        tenant: &str,
+        archive: Option<&BlobHash>,
+        base: String,
+        work: impl FnOnce(Option<Archive>) -> Result<T, ServiceError> + Send + 'static,
+    ) -> Result<T, ServiceError> {
+        let turn = Arc::clone(&self.planning).acquire_owned().await;
+        let archive = match archive {
+            Some(hash) => {
+                self.renew_blob(tenant, hash).await?.ok_or(ServiceError::NotFound("archive"))?;
+                let (pieces, _) = self.blobs.read(hash).await?.ok_or(ServiceError::NotFound("archive"))?;
+                Some(SyncIoBridge::new(StreamReader::new(pieces)))
+            }
+            None => None,
+        };
+        let scratch = self.blobs.scratch();
+        let bytes_max = self.blobs.bytes_max();
+        blocking(move || {
+            // Hold the semaphore permit inside this blocking task, because the task keeps running even if the client
+            // disconnects.
+            let _turn = turn;
+            let archive = archive.map(|tar| Archive::unpack(tar, &base, &scratch, bytes_max));
+            work(archive.transpose().map_err(|error| unusable(&error))?)
+        })
+        .await
+    }
+
+    /// Stores a blob that the coordinator has packed for a tenant.
+    pub async fn store_packed(&self, tenant: &str, packed: Packed) -> Result<(), ServiceError> {
+        self.blobs.check_size(packed.bytes)?;
+        self.blobs.put_file(&packed.hash, packed.file).await?;
+        self.give_blob(tenant, &packed.hash).await
     }
 
     /// Stores the packed sources of a planned file, and [submits](Self::submit) its pipeline.
@@ -140,9 +159,7 @@ impl Service {
         let at_lines = |breaches: &[_]| format!("{:#}", locate(name, text, breaches));
         self.check_policy(&ticket.tenant, &pipeline, at_lines).await?;
         for packed in sources.into_packs() {
-            self.blobs.check_size(packed.bytes)?;
-            self.blobs.put_file(&packed.hash, packed.file).await?;
-            self.give_blob(&ticket.tenant, &packed.hash).await?;
+            self.store_packed(&ticket.tenant, packed).await?;
         }
         self.submit(ticket, pipeline, request_hash).await
     }

@@ -212,6 +212,7 @@ async fn check_blobs(service: &Service, tenant: &str, pipeline: &Pipeline) -> Re
             blobs.push(blob.as_ref().ok_or_else(|| ServiceError::InvalidPipeline(not_packed()))?);
         }
         blobs.extend(step.sources.iter().flat_map(SourceDir::blobs));
+        blobs.extend(step.spec.features.volume_mounts().flat_map(|mount| &mount.files));
         for (hash, bytes) in blobs {
             // Each blob is looked up once, however many steps use it.
             let found = match sizes.get(hash) {

@@ -119,9 +119,16 @@ pub(crate) fn supervised_body(
     joined: Option<String>,
     has_ipv6: bool,
 ) -> ContainerCreateBody {
-    let hosts = (!spec.hosts.is_empty()).then(|| spec.hosts.iter().map(|name| format!("{name}:127.0.0.1")).collect());
-    let host = HostConfig { extra_hosts: hosts, ..step_config(spec) };
-    let body = |host| ContainerCreateBody { host_config: Some(host), ..bare_body(spec, image) };
+    let member = spec.command.provided.member.as_deref();
+    let neighbours = member.iter().flat_map(|it| &it.hosts).map(|(name, address)| format!("{name}:{address}"));
+    let hosts: Vec<_> = spec.hosts.iter().map(|name| format!("{name}:127.0.0.1")).chain(neighbours).collect();
+    let mut host = HostConfig { extra_hosts: (!hosts.is_empty()).then_some(hosts), ..step_config(spec) };
+    if spec.command.provided.docker {
+        // A confined supervisor may not signal the processes of a privileged container, so the step would never end.
+        host.security_opt.get_or_insert_default().extend(["apparmor=unconfined", "label=disable"].map(str::to_owned));
+    }
+    let hostname = member.map(|member| member.hostname.clone());
+    let body = |host| ContainerCreateBody { host_config: Some(host), hostname, ..bare_body(spec, image) };
     match joined {
         Some(network) => body(HostConfig { network_mode: Some(network), ..host }),
         None => own_network(body(host), spec.network, has_ipv6),
@@ -161,7 +168,7 @@ pub(crate) fn own_network(mut body: ContainerCreateBody, network: Network, has_i
     // Map the host name to `127.0.0.1` if the container has no network, or has services. On a bridge network, the host
     // name would otherwise resolve to the container's bridge address. A service that binds to the host name would then
     // be unreachable under its service name, which resolves to the loopback address.
-    if network == Network::None || host.extra_hosts.is_some() {
+    if body.hostname.is_none() && (network == Network::None || host.extra_hosts.is_some()) {
         // The entry in `/etc/hosts` needs the host name in advance, so we choose a name in the Engine's format: twelve
         // hex digits. The first is a letter, because a number would be taken for an address.
         let name = format!("c{}", &Uuid::new_v4().simple().to_string()[..11]);

@@ -1,5 +1,7 @@
 //! Implements the traits [`Containers`], [`Reuse`] and [`Services`] for a Docker Engine.
 
+use std::collections::HashSet;
+
 use longshore_engine::{
     Adopted, Cleaned, ContainerName, ContainerSpec, Containers, Created, EngineError, Probed, Reset, Reuse,
     ServiceExit, Services,
@@ -9,7 +11,7 @@ use longshore_protocol::job::Resources;
 use longshore_protocol::output::Offsets;
 use longshore_protocol::reuse::ContainerUse;
 
-use crate::{DockerEngine, containers, lifecycle, recovery};
+use crate::{DockerEngine, containers, lifecycle, recovery, volumes};
 
 impl Containers for DockerEngine {
     async fn create(&self, spec: &ContainerSpec) -> Result<Created, EngineError> {
@@ -26,7 +28,10 @@ impl Containers for DockerEngine {
     }
 
     async fn containers(&self) -> Result<Vec<ContainerName>, EngineError> {
-        containers::list(&self.parts.api).await
+        let mut all = containers::list(&self.parts.api).await?;
+        let mut seen: HashSet<_> = all.iter().cloned().collect();
+        all.extend(volumes::owners(&self.parts.api).await?.into_iter().filter(|owner| seen.insert(owner.clone())));
+        Ok(all)
     }
 }
 
@@ -62,12 +67,11 @@ impl Reuse for DockerEngine {
 
 impl Services for DockerEngine {
     async fn start_service(&self, step: &ContainerName, service: &Service) -> Result<(), EngineError> {
-        Box::pin(self.parts.services.start(step, service, self.parts.supervisors.trust_wrapper())).await
+        Box::pin(self.parts.services.start(step, service)).await
     }
 
     async fn probe_service(&self, step: &ContainerName, service: &str, probe: &Probe) -> Result<Probed, EngineError> {
-        let is_wrapped = self.parts.supervisors.trust_wrapper().is_some();
-        Box::pin(self.parts.services.probe(step, service, probe, is_wrapped)).await
+        Box::pin(self.parts.services.probe(step, service, probe)).await
     }
 
     async fn service_exit(&self, step: &ContainerName, service: &str) -> Result<Option<ServiceExit>, EngineError> {

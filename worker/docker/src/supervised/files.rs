@@ -21,9 +21,7 @@ use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt};
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use longshore_protocol::tls;
+use longshore_protocol::tls::{self, pem};
 use longshore_supervisor::wire::{EXTRACT_SOCKET, HOST_CA_FILE, KEY_FILE, OPEN_SOCKET, OPERATOR_CA_FILE, PROXY_SOCKET};
 use uuid::Uuid;
 
@@ -48,17 +46,6 @@ const ALL: u32 = 0o711;
 
 /// The mode of a socket. Everybody can connect, and the kernel tells the worker who the peer is (`SO_PEERCRED`).
 const SOCKET: u32 = 0o666;
-
-/// Encodes certificates as PEM, whose lines hold 48 bytes each.
-fn pem(certificates: &[Vec<u8>]) -> String {
-    let mut text = String::new();
-    for certificate in certificates {
-        text.push_str("-----BEGIN CERTIFICATE-----\n");
-        text.extend(certificate.chunks(48).map(|line| STANDARD.encode(line) + "\n"));
-        text.push_str("-----END CERTIFICATE-----\n");
-    }
-    text
-}
 
 /// The paths of the supervisor's files.
 pub(super) struct Files {
@@ -120,10 +107,13 @@ impl Files {
     }
 
     /// The supervisor binary and the CA certificate files, each as its name in a container and its path on the host.
-    /// Returns `None` if the operator has configured no certificates.
-    pub(super) fn of_trust_wrapper(&self) -> Option<Vec<(&'static str, PathBuf)>> {
+    pub(super) fn of_wrapper(&self) -> Vec<(&'static str, PathBuf)> {
         let bundles = self.ca_bundles.iter().map(|name| (*name, self.containers.with_file_name(name)));
-        (!self.ca_bundles.is_empty()).then(|| bundles.chain([("supervisor", self.binary.clone())]).collect())
+        bundles.chain([("supervisor", self.binary.clone())]).collect()
+    }
+
+    pub(super) fn has_ca_certificates(&self) -> bool {
+        !self.ca_bundles.is_empty()
     }
 
     pub(super) fn empty_dir(&self) -> PathBuf {

@@ -6,6 +6,7 @@ use std::io::{
     self,
     ErrorKind::{Unsupported, WouldBlock},
 };
+use std::net::Ipv4Addr;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -84,6 +85,13 @@ impl Supervisors {
         Ok(())
     }
 
+    /// Gives `container` an address in one of the networks of the sandbox whose main container is `hub`.
+    pub(crate) async fn attach(&self, hub: &str, container: &str, address: Ipv4Addr) -> Result<(), EngineError> {
+        let failed = |error: io::Error| broken(container, &format!("it cannot join its sandbox's network: {error}"));
+        let hub = self.opener(hub).await?.sockets().await.map_err(failed)?.into_hub();
+        self.change(container, Change::Attach(address, hub)).await.map(drop).map_err(failed)
+    }
+
     pub(super) async fn opener(&self, container: &str) -> Result<Arc<Opener>, EngineError> {
         let supervised = self.connected(container)?;
         let open = async || {
@@ -97,14 +105,14 @@ impl Supervisors {
     /// Uses the router only if this process lacks the rights.
     async fn change(&self, container: &str, change: Change) -> io::Result<Sockets> {
         let sockets = self.opener(container).await.map_err(io::Error::other)?.sockets().await?;
-        match blocking(move || (sockets.apply(change), sockets)).await {
-            (Err(error), sockets) if error.kind() == io::ErrorKind::PermissionDenied => {
+        match blocking(move || (sockets.apply(&change), sockets, change)).await {
+            (Err(error), sockets, change) if error.kind() == io::ErrorKind::PermissionDenied => {
                 let begun = self.begun().map_err(io::Error::other)?;
                 self.router.want();
                 let router = Box::pin(self.router.claim(&self.api, begun, Role::Router, claim_router)).await?;
-                blocking(move || sockets.apply_by(router, change).map(|()| sockets)).await
+                blocking(move || sockets.apply_by(router, &change).map(|()| sockets)).await
             }
-            (applied, sockets) => applied.map(|()| sockets),
+            (applied, sockets, _) => applied.map(|()| sockets),
         }
     }
 }

@@ -15,7 +15,12 @@ pub(crate) struct TrustWrapper {
 impl Supervisors {
     /// Returns the wrapper that provides the operator's CA certificates, or `None` if there are none.
     pub(crate) fn trust_wrapper(&self) -> Option<TrustWrapper> {
-        Some(TrustWrapper { files: self.begun().ok()?.files.of_trust_wrapper()? })
+        self.begun().ok()?.files.has_ca_certificates().then(|| self.wrapper())?
+    }
+
+    /// Like [`trust_wrapper`](Self::trust_wrapper), for a container that needs the binary even without certificates.
+    pub(crate) fn wrapper(&self) -> Option<TrustWrapper> {
+        Some(TrustWrapper { files: self.begun().ok()?.files.of_wrapper() })
     }
 }
 

@@ -16,7 +16,7 @@ pub fn check_registry(text: &str) -> Result<(), String> {
 pub(crate) struct Address {
     /// `host[:port]`, as Docker's credentials name it.
     pub(crate) host: String,
-    pub(super) repository: String,
+    pub(crate) repository: String,
     /// The scheme, host and port of the registry's API.
     pub(super) origin: Url,
 }

@@ -3,12 +3,14 @@
 mod address;
 mod auth;
 
+use std::net::SocketAddr;
+
 use bytes::Bytes;
 use longshore_engine::layers::{Digest, Login, RegistryAccess};
 use longshore_protocol::process::blocking;
 use parking_lot::{Mutex, MutexGuard};
 use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue, LOCATION, WWW_AUTHENTICATE};
-use reqwest::{Client, Method, Response, StatusCode, Url};
+use reqwest::{Client, Method, Proxy, Response, StatusCode, Url};
 
 pub(crate) use self::address::Address;
 pub use self::address::check_registry;
@@ -29,6 +31,15 @@ pub(crate) struct Registry {
 impl Registry {
     /// Creates the client without sending a request.
     pub(crate) async fn new(address: Address, access: RegistryAccess) -> Result<Self, RemoteError> {
+        Self::behind(None, address, access).await
+    }
+
+    /// Like [`new`](Self::new). All requests go through `proxy`, also those for tokens and after redirects.
+    pub(crate) async fn behind(
+        proxy: Option<SocketAddr>,
+        address: Address,
+        access: RegistryAccess,
+    ) -> Result<Self, RemoteError> {
         let RegistryAccess { login, authorities } = access;
         let unusable = |error: &dyn std::error::Error| RemoteError::Refused(format!("TLS for {address}: {error}"));
         // Set up TLS even for a registry that uses plain HTTP, because it may redirect to a storage server that uses
@@ -38,7 +49,11 @@ impl Registry {
             Err(_) if address.origin.scheme() == "http" => longshore_protocol::http::plain(),
             Err(error) => return Err(unusable(&error)),
         };
-        let client = if address::is_loopback(&address.origin) { client.no_proxy() } else { client };
+        let client = match proxy {
+            Some(proxy) => client.proxy(Proxy::all(format!("http://{proxy}")).map_err(|error| unusable(&error))?),
+            None if address::is_loopback(&address.origin) => client.no_proxy(),
+            None => client,
+        };
         let client = client.user_agent(concat!("longshore/", env!("CARGO_PKG_VERSION"))).referer(false);
         let client = client.connect_timeout(http::CONNECT_MAX).build().map_err(|error| unusable(&error))?;
         Ok(Self { address, client, login, authorization: Mutex::default() })

@@ -1,6 +1,7 @@
 //! The optional features of a step, with one module for each. Features hook into a step through the functions below.
 //! The only other hooks are where the step needs an image ([`builds`]), where it needs its files ([`sources`],
-//! [`inputs`]), and while its command runs ([`network`], [`limits`], [`sandboxes`]).
+//! [`inputs`], [`members`]), and while its command runs ([`network`], [`limits`], [`sandboxes`]). A [`push`] takes the
+//! place of the command.
 //!
 //! The futures of rarely used features are boxed, so that they do not make the future of every step large.
 
@@ -8,10 +9,12 @@ pub(crate) mod builds;
 mod caches;
 pub(crate) mod inputs;
 pub(super) mod limits;
+pub(super) mod members;
 pub(super) mod network;
 mod outputs;
 mod pins;
 mod problem;
+pub(super) mod push;
 mod reports;
 pub(crate) mod rows;
 pub(super) mod sandboxes;
@@ -57,7 +60,7 @@ pub(super) fn gives_only_files(job: &Job) -> bool {
 
 /// Builds the command to start in the step's container, including what its optional features add, such as secrets and
 /// proxy settings.
-pub(super) fn command_of(task: &Task) -> CommandSpec {
+pub(super) fn command_of<E: Engine>(context: &Context<E>, task: &Task) -> CommandSpec {
     let Job { run, step, attempt, spec, .. } = &task.job;
     let is_supervised = task.workspace.is_supervised();
     // Request the files for values and the summary only when they are needed. Without a supervisor the values file
@@ -83,10 +86,12 @@ pub(super) fn command_of(task: &Task) -> CommandSpec {
             disk_bytes: spec.features.disk_bytes,
             proxy: false,
             sandbox: false,
+            member: spec.features.members().first().cloned().map(Box::new),
+            docker: spec.features.has_docker(),
         },
         ..command::of(&task.fence, spec, &task.entrypoint, command::environment(*run, step, *attempt, spec, paths))
     };
-    rows::give(network::give(sandboxes::give(command, spec), spec), spec, is_supervised)
+    rows::give(network::give(context, sandboxes::give(command, spec), task), spec, is_supervised)
 }
 
 /// Records the test reports that earlier steps have left. Called before the step's sources and inputs are added.
@@ -101,7 +106,12 @@ pub(super) async fn before_files<E: Engine>(context: &Context<E>, task: &mut Tas
 
 /// Starts the step's services. Called when the container exists and has its files.
 pub(super) async fn before_command<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
-    if task.job.spec.features.services.is_empty() { Ok(()) } else { Box::pin(services::start(context, task)).await }
+    if task.job.spec.features.services.is_empty() {
+        return Ok(());
+    }
+    // A sandbox's networks come first, so that its Engine chooses other addresses.
+    Box::pin(members::create(context, task)).await?;
+    Box::pin(services::start(context, task)).await
 }
 
 /// Collects the step's outputs, test reports and summary. Called after the command, before the container is cleaned.
@@ -113,7 +123,8 @@ pub(super) async fn after_command<E: Engine>(
     is_collected: bool,
 ) -> End {
     let features = &task.job.spec.features;
-    let hands_out = features.values || !features.outputs.is_empty() || !features.services.is_empty();
+    let has_logs = !features.services.is_empty() && features.sandbox.is_none();
+    let hands_out = features.values || !features.outputs.is_empty() || has_logs;
     if hands_out && !is_collected {
         end = Box::pin(outputs::collect(context, task, end)).await;
         end = rows::unless_unscored(task, end).await;

@@ -1,11 +1,12 @@
 //! Serves a step's outgoing connections, and writes notes about network access to the step's log.
 
 use longshore_engine::{CommandSpec, Engine, PROXY_PORT};
+use longshore_protocol::features::Egress;
 use longshore_protocol::job::StepSpec;
 use longshore_protocol::{InfraStage, Outcome};
 use longshore_supervisor::mask::Masker;
 
-use crate::egress::Server;
+use crate::egress::{Seen, Server};
 use crate::state::context::Context;
 use crate::step::task::{End, Task};
 
@@ -35,7 +36,7 @@ pub(in crate::step) async fn open<E: Engine>(
     context: &Context<E>,
     task: &mut Task,
 ) -> Result<Option<Box<Server>>, End> {
-    let Some(wanted) = task.job.spec.features.egress.clone() else { return Ok(None) };
+    let Some(wanted) = own_egress(&task.job.spec).cloned() else { return Ok(None) };
     let server = Box::pin(Server::open(&context.engine, task.workspace.container(), wanted, &context.config.egress));
     let failed = |error| End { may_still_run: true, ..End::infra(InfraStage::Exec, format!("its network: {error}")) };
     let server = server.await.map_err(failed)?;
@@ -57,13 +58,18 @@ pub(in crate::step) async fn close(mut server: Box<Server>, task: &mut Task, has
     if has_ended_by_itself {
         server.flush().await;
     }
-    let seen = server.close().await;
+    note_hosts(task, server.close().await).await;
+}
+
+pub(super) async fn note_hosts(task: &mut Task, seen: Seen) {
     // Host names have been converted to lower case, so mask the lower-case form of each secret too.
     let secrets: Vec<_> = task.secrets.iter().flat_map(|it| [it.value.clone(), it.value.to_lowercase()]).collect();
     let mut masker = Masker::new(secrets.iter().map(String::as_str));
     let mut mask =
         |text: &str| String::from_utf8_lossy(&[masker.push(text.as_bytes()), masker.finish()].concat()).into_owned();
-    task.observed.reached = seen.reached.iter().map(|host| mask(host)).collect();
+    let new: Vec<_> =
+        seen.reached.iter().map(|host| mask(host)).filter(|it| !task.observed.reached.contains(it)).collect();
+    task.observed.reached.extend(new);
     for (host, reason) in seen.refused {
         task.observed.refused.push(mask(&host));
         task.note(&mask(&reason)).await;
@@ -72,8 +78,15 @@ pub(in crate::step) async fn close(mut server: Box<Server>, task: &mut Task, has
 
 /// Sets the environment variables that point a command to the worker's proxy. They replace the step's own proxy
 /// variables, because the step cannot reach any other proxy.
-pub(super) fn give(mut command: CommandSpec, spec: &StepSpec) -> CommandSpec {
-    if spec.features.egress.is_none() {
+pub(super) fn give<E: Engine>(context: &Context<E>, mut command: CommandSpec, task: &Task) -> CommandSpec {
+    let spec = &task.job.spec;
+    if own_egress(spec).is_none() {
+        return command;
+    }
+    command.provided.proxy = true;
+    // The proxy cannot reach a step's own containers or a sandbox's services, and no released pipeline has those.
+    if task.why_unrouted.is_none() && (spec.features.has_docker() || !spec.features.members().is_empty()) {
+        command.env.splice(..0, without_proxies(context));
         return command;
     }
     let proxy = format!("http://127.0.0.1:{PROXY_PORT}");
@@ -85,8 +98,18 @@ pub(super) fn give(mut command: CommandSpec, spec: &StepSpec) -> CommandSpec {
     }
     // Node's built-in `fetch` ignores the proxy variables unless `NODE_USE_ENV_PROXY` is set.
     command.env.push(("NODE_USE_ENV_PROXY".to_owned(), "1".to_owned()));
-    command.provided.proxy = true;
     command
+}
+
+/// Empty values for the proxy variables of the operator's Docker configuration. The worker uses those proxies for a
+/// routed container, which cannot reach them itself.
+pub(super) fn without_proxies<E: Engine>(context: &Context<E>) -> Vec<(String, String)> {
+    context.engine.proxies().into_iter().map(|(name, _)| (name, String::new())).collect()
+}
+
+/// What the step's own container may reach.
+fn own_egress(spec: &StepSpec) -> Option<&Egress> {
+    spec.features.egress.as_ref().filter(|_| spec.features.members().first().is_none_or(|main| !main.is_offline))
 }
 
 /// Explains in the log why a step's DNS lookup failed, because users of other CI systems expect network access by

@@ -7,10 +7,11 @@ use longshore_engine::clock::since_ms;
 use longshore_engine::{ContainerName, Engine, EngineError, Probed, ServiceExit};
 use longshore_protocol::InfraStage;
 use longshore_protocol::features::Service;
+use longshore_protocol::job::Network;
 use longshore_protocol::observed::{LimitHit, LimitKind};
 use tokio::time::{Instant, sleep};
 
-use super::{builds, pins};
+use super::{builds, network, pins};
 use crate::state::context::Context;
 use crate::state::images::RunImages;
 use crate::step::image::check_resolved;
@@ -64,7 +65,7 @@ pub(super) async fn find_images<E: Engine>(context: &Context<E>, task: &mut Task
 /// step's log.
 pub(super) async fn start<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<(), End> {
     let began = Instant::now();
-    let services = task.job.spec.features.services.clone();
+    let services: Vec<_> = task.job.spec.features.sidecars().cloned().collect();
     let ready = async {
         // Never cancel these futures, or the Engine could create a service after its step was removed.
         let started = join_all(services.iter().map(|service| start_one(context, task, service))).await;
@@ -94,16 +95,23 @@ pub(super) async fn start<E: Engine>(context: &Context<E>, task: &mut Task) -> R
     Err(end)
 }
 
-async fn start_one<E: Engine>(context: &Context<E>, task: &Task, service: &Service) -> Result<(), End> {
-    let image = match &service.build {
+/// The name under which the Engine has a service's image.
+pub(super) async fn image_of<E: Engine>(context: &Context<E>, task: &Task, service: &Service) -> Result<String, End> {
+    Ok(match &service.build {
         Some(build) => build.reference_on(&task.job.tenant, &task.other_images),
         None if task.job.images.pinned.contains_key(&service.image) => {
             let found = RunImages::of_job(context, &task.job).get(&service.image).await;
             found.map_err(End::unprepared)?.reference
         }
         None => service.image.clone(),
-    };
-    let service = Service { image, ..service.clone() };
+    })
+}
+
+async fn start_one<E: Engine>(context: &Context<E>, task: &Task, service: &Service) -> Result<(), End> {
+    let mut service = Service { image: image_of(context, task, service).await?, ..service.clone() };
+    if service.docker && task.job.spec.network == Network::None {
+        service.env.extend(network::without_proxies(context));
+    }
     let call = || async {
         let _permit = context.call_limits.start.acquire().await;
         context.engine.start_service(task.workspace.container(), &service).await
@@ -111,7 +119,7 @@ async fn start_one<E: Engine>(context: &Context<E>, task: &Task, service: &Servi
     context.retrying("start_service", call).await.map_err(|error| not_started(&service, error))
 }
 
-fn not_started(service: &Service, error: EngineError) -> End {
+pub(super) fn not_started(service: &Service, error: EngineError) -> End {
     match error {
         // A built image can be missing while a run with `--no-cache` is rebuilding it. That is not the step's fault.
         EngineError::NoImage { .. } if service.build.is_some() => End::unprepared(error),
@@ -155,8 +163,10 @@ async fn wait_until_ready<E: Engine>(
 /// so the future is safe to cancel.
 pub(super) async fn read_all<E: Engine>(context: &Context<E>, task: &Task) -> Vec<Found> {
     let mut found = Vec::new();
-    for Service { name, .. } in &task.job.spec.features.services {
+    for Service { name, docker, .. } in task.job.spec.features.sidecars() {
         let exit = exit_of(context, task.workspace.container(), name).await.ok().flatten();
+        // A step's Engine is killed with the step's other processes.
+        let exit = exit.filter(|exit| !docker || exit.oom_killed);
         found.push(Found { name: name.clone(), exit, log: read_log(context, task, name).await });
     }
     found

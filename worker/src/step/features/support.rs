@@ -72,6 +72,7 @@ fn names_a_snapshot(tenant: &str, step: &StepSpec, image: Option<&str>) -> Optio
 fn needs_default_runtime(step: &StepSpec) -> Option<&'static str> {
     let features = &step.features;
     let needs = [
+        (features.has_docker(), "`docker` is not offered"),
         (!features.services.is_empty(), "services cannot share its network"),
         (features.build.is_some(), "no image is built: the Engine would build it under its own runtime"),
         (step.exclusive, "a step cannot be `exclusive`: its container has a clock of its own"),
@@ -98,9 +99,10 @@ pub(super) async fn check_host<E: Engine>(context: &Context<E>, features: &Featu
     if let Some(service) =
         features.services.iter().find(|service| service.privileged && !context.config.allow_privileged)
     {
+        let what = if service.docker { "`docker`".to_owned() } else { format!("the service `{}`", service.name) };
+        let worker = &context.id;
         return Err(End::error(format!(
-            "the service `{}` is privileged, and worker {} was not started with `--allow-privileged`",
-            service.name, context.id
+            "{what} is privileged, and worker {worker} was not started with `--allow-privileged`"
         )));
     }
     Ok(())
@@ -115,5 +117,5 @@ fn needs_supervisor(features: &Features) -> Option<&'static str> {
         ("limits on the `disk`", features.disk_bytes.is_some()),
         ("exclusive caches", features.shape.caches.iter().any(|cache| cache.exclusive)),
     ];
-    needs.into_iter().find_map(|(what, is_used)| is_used.then_some(what))
+    needs.into_iter().find_map(|(what, is_used)| is_used.then_some(what)).filter(|_| features.push.is_none())
 }

@@ -19,6 +19,7 @@ pub fn service(script: &str) -> Service {
         resources: Resources::default(),
         shape: Shape::default(),
         privileged: false,
+        docker: false,
     }
 }
 

@@ -2,7 +2,8 @@
 //!
 //! A worker stages two things. One is the updated sources of a cached parent that has several children. The other is
 //! the base tar of a large source that has deltas (tars of later changes). Staging is only an optimization. If it fails
-//! or does not apply, the step gets the same files written into its own container.
+//! or does not apply, the step gets the same files written into its own container. A push has no container, and
+//! so depends on the first kind.
 
 use std::collections::BTreeSet;
 
@@ -49,7 +50,9 @@ pub(crate) async fn find_or_make<E: Engine>(context: &Context<E>, task: &Task, f
 fn worth_staging(spec: &StepSpec) -> Option<Staged> {
     match spec.features.tracked_sources.as_deref() {
         _ if spec.features.fresh => return None,
-        Some(tracked) if tracked.update.is_some() => return tracked.has_siblings.then_some(Staged::Update),
+        Some(tracked) if tracked.update.is_some() => {
+            return (tracked.has_siblings || spec.features.push.is_some()).then_some(Staged::Update);
+        }
         Some(tracked) if !tracked.overwritten.is_empty() => return None,
         Some(_) | None => {}
     }

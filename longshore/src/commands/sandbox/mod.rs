@@ -1,5 +1,7 @@
 //! `longshore sandbox`: the operations of E2B's SDKs, on the command line.
 
+mod create;
+
 use std::path::{Path, PathBuf};
 
 use futures_util::TryStreamExt as _;
@@ -7,7 +9,6 @@ use longshore_client::Client;
 use longshore_client::sandboxes::{Exec, Sandbox};
 use longshore_protocol::debug::BATCH_MAX;
 use longshore_wire::transport::{E2B_API_PATH, E2B_SANDBOX_PATH};
-use serde_json::json;
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::mpsc;
 
@@ -20,13 +21,17 @@ use crate::render::table::{Align, Table};
 use crate::render::{json, screen};
 use crate::{runs, terminal};
 
+const LOGIN_SHELL: &str = "[ -x /bin/bash ] && exec /bin/bash -l; exec /bin/sh -l";
+
 pub(super) async fn run(args: SandboxArgs, output: Output) -> Result<u8, Failure> {
     let client = runs::fleet(&args.remote)?;
     let started = match args.command {
         SandboxCommand::Env => return env(&client, args.remote.token.as_deref().unwrap_or_default(), output).await,
         SandboxCommand::Ls => return list(&client, output).await,
         SandboxCommand::Exec { at, command } => return exec(&client, at, command).await,
-        SandboxCommand::Shell(at) => return exec(&client, at, ["/bin/bash", "-l"].map(str::to_owned).into()).await,
+        SandboxCommand::Shell(at) => {
+            return exec(&client, at, ["/bin/sh", "-c", LOGIN_SHELL].map(str::to_owned).into()).await;
+        }
         SandboxCommand::Cp { from, to } => return copy(&client, &from, &to).await.map(|()| 0),
         SandboxCommand::Rm { sandboxes } => {
             for name in sandboxes {
@@ -34,16 +39,7 @@ pub(super) async fn run(args: SandboxArgs, output: Output) -> Result<u8, Failure
             }
             return Ok(0);
         }
-        SandboxCommand::Create { template, timeout, env, network } => {
-            let network = match &network[..] {
-                [word] if word == "internet" => json!({}),
-                [word] if word == "none" => json!({ "denyOut": ["0.0.0.0/0"] }),
-                hosts => json!({ "denyOut": ["0.0.0.0/0"], "allowOut": hosts }),
-            };
-            let env: serde_json::Value = env.into_iter().collect();
-            let wanted = json!({ "templateID": template, "timeout": timeout.div_ceil(1000), "envVars": env, "network": network });
-            vec![Ok(client.create_sandbox(&wanted).await?)]
-        }
+        SandboxCommand::Create(new) => vec![Ok(create::create(&client, *new).await?)],
         SandboxCommand::Fork { sandbox, count, timeout } => {
             client.fork_sandbox(&find(&client, &sandbox).await?, count, timeout.div_ceil(1000)).await?
         }
@@ -110,7 +106,10 @@ async fn find(client: &Client, name: &str) -> Result<String, Failure> {
 }
 
 async fn open(client: &Client, name: &str) -> Result<Sandbox, Failure> {
-    Ok(client.open_sandbox(&find(client, name).await?).await?)
+    let (name, service) = name.split_at(name.find('-').unwrap_or(name.len()));
+    let mut sandbox = client.open_sandbox(&find(client, name).await?).await?;
+    sandbox.id.push_str(service);
+    Ok(sandbox)
 }
 
 async fn exec(client: &Client, at: ExecPlace, argv: Vec<String>) -> Result<u8, Failure> {

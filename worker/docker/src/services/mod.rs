@@ -1,6 +1,8 @@
 //! The service containers of a step. Each joins the network of the step's container, and its name starts with that
 //! container's name.
 
+mod docker;
+
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::pin::pin;
 use std::sync::Arc;
@@ -20,7 +22,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::api::{Api, ProxyEnvironment, QUESTION, errors};
 use super::containers::{self, names_of};
-use super::supervised::{MOUNTED_AT, TrustWrapper};
+use super::supervised::{MOUNTED_AT, Supervisors, TrustWrapper};
 
 /// The timeout for a service's readiness probe. The Engine cannot kill a probe, so a probe that has timed out can keep
 /// running until its container is removed.
@@ -37,6 +39,7 @@ const LOG_FILE_SIZE: &str = "16m";
 
 pub(super) struct ServiceContainers {
     api: Api,
+    supervisors: Arc<Supervisors>,
     proxies: Arc<ProxyEnvironment>,
     /// The step containers that are known to have no services. When such a container is removed, the Engine need not be
     /// asked for its services.
@@ -44,8 +47,8 @@ pub(super) struct ServiceContainers {
 }
 
 impl ServiceContainers {
-    pub(super) fn new(api: Api, proxies: Arc<ProxyEnvironment>) -> Self {
-        Self { api, proxies, without: Mutex::default() }
+    pub(super) fn new(api: Api, supervisors: Arc<Supervisors>, proxies: Arc<ProxyEnvironment>) -> Self {
+        Self { api, supervisors, proxies, without: Mutex::default() }
     }
 
     /// Notes a new container that has no services.
@@ -57,18 +60,26 @@ impl ServiceContainers {
         self.without().remove(step);
     }
 
-    pub(super) async fn start(
-        &self,
-        step: &ContainerName,
-        service: &Service,
-        wrapper: Option<TrustWrapper>,
-    ) -> Result<(), EngineError> {
+    pub(super) fn may_exist(&self, step: &ContainerName) -> bool {
+        !self.without().contains(step)
+    }
+
+    pub(super) async fn start(&self, step: &ContainerName, service: &Service) -> Result<(), EngineError> {
         self.forget(step);
+        self.start_container(step, service).await?;
+        if service.docker { docker::await_socket(&self.api, &step.service(&service.name)).await } else { Ok(()) }
+    }
+
+    async fn start_container(&self, step: &ContainerName, service: &Service) -> Result<(), EngineError> {
         let name = step.service(&service.name);
         let mut body = body(step, service, &self.proxies);
-        if let Some(wrapper) = wrapper {
+        let has_certificates = self.supervisors.trust_wrapper().is_some();
+        if let Some(wrapper) = self.supervisors.wrapper().filter(|_| has_certificates || service.docker) {
             let image = self.api.inspect_image(&service.image).await?.and_then(|image| image.config);
             wrap(&mut body, image.unwrap_or_default(), &wrapper);
+        }
+        if service.docker {
+            docker::equip(&mut body, step, has_certificates);
         }
         match containers::create(&self.api, &name, body).await {
             Err(EngineError::Refused { status: 409, reason, .. }) if reason.contains("is already in use") => {
@@ -96,7 +107,6 @@ impl ServiceContainers {
         step: &ContainerName,
         service: &str,
         probe: &Probe,
-        is_wrapped: bool,
     ) -> Result<Probed, EngineError> {
         // Run port and HTTP probes in the step's container, which has the supervisor's binary whatever tools the images
         // contain.
@@ -105,7 +115,7 @@ impl ServiceContainers {
             (step.to_string(), argv.into_iter().chain(path.cloned()).collect())
         };
         let (container, argv) = match probe {
-            Probe::Command(argv) if is_wrapped => {
+            Probe::Command(argv) if self.supervisors.trust_wrapper().is_some() => {
                 (step.service(service), [TrustWrapper::prefix(), argv.clone()].concat())
             }
             Probe::Command(argv) => (step.service(service), argv.clone()),
@@ -165,13 +175,21 @@ impl ServiceContainers {
     }
 
     pub(super) async fn remove(&self, step: &ContainerName) -> Result<(), EngineError> {
-        if self.without().contains(step) {
+        if !self.may_exist(step) {
             return Ok(());
         }
         let prefix = step.service("");
         let found = self.api.list_containers(Some(("name", &prefix))).await?;
         let names: Vec<_> = found.iter().flat_map(names_of).filter(|name| name.starts_with(&prefix)).collect();
-        try_join_all(names.into_iter().map(|name| containers::remove(&self.api, name))).await.map(drop)
+        try_join_all(names.into_iter().map(|name| self.remove_one(name))).await.map(drop)
+    }
+
+    /// Only a sandbox's service has a supervisor.
+    async fn remove_one(&self, name: &str) -> Result<(), EngineError> {
+        self.supervisors.end(name).await;
+        containers::remove(&self.api, name).await?;
+        self.supervisors.forget(name).await;
+        Ok(())
     }
 
     fn without(&self) -> MutexGuard<'_, HashSet<ContainerName>> {

@@ -1,0 +1,186 @@
+//! Starts the programs of a sandbox's containers, in the order and with the health checks of `docker compose up --wait`.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use longshore_pipeline::compose::{Condition, Startup};
+use longshore_protocol::process::watch;
+use longshore_supervisor::calls::{Cause, Health, Program, Size, Start};
+use longshore_supervisor::wire::Status;
+use tokio::time::{Instant, sleep};
+
+use crate::{Sandbox, SandboxError, Sandboxes, Target};
+
+/// How long all services together may take to become ready.
+pub(crate) const STARTUP_MS_MAX: u64 = 30 * 60 * 1000;
+
+/// The tag by which clients find a container's own program among its processes.
+const TAG: &str = "entrypoint";
+
+/// Docker's defaults for a health check.
+const INTERVAL_MS: u64 = 30_000;
+const START_INTERVAL_MS: u64 = 5000;
+const TIMEOUT_MS: u64 = 30_000;
+const RETRIES: u64 = 3;
+
+/// A faster health check would only keep the coordinator busy.
+const INTERVAL_MS_MIN: u64 = 50;
+
+const TERMINAL: Size = Size { rows: 24, columns: 80 };
+
+/// The conditions that services have met. A service without a health check counts as healthy once it has started.
+type Reached = watch::Sender<Vec<(usize, Condition)>>;
+
+impl Sandboxes {
+    /// Returns when all programs have been started and are healthy. They go on without a reader of their output.
+    pub(crate) async fn start_programs(self: &Arc<Self>, sandbox: &Arc<Sandbox>) -> Result<(), SandboxError> {
+        let record = sandbox.record();
+        let equipment = &record.container.equipment;
+        let reached = Reached::default();
+        let run = async |position: usize| {
+            let name = &equipment.members[position].name;
+            let ran =
+                self.run_program(Target::of_member(sandbox, name)?, position, &equipment.startups, &reached).await;
+            ran.map_err(|error| match error {
+                SandboxError::Invalid(what) => SandboxError::Invalid(format!("the service `{name}` {what}")),
+                SandboxError::Inside(why) if why.cause != Cause::Other => {
+                    SandboxError::Invalid(format!("the service `{name}` cannot start: {why}"))
+                }
+                error => error,
+            })
+        };
+        let positions = 0..equipment.startups.len();
+        let all_healthy: Vec<_> = positions.clone().map(|position| (position, Condition::Healthy)).collect();
+        tokio::select! {
+            biased;
+            ended = try_join_all(positions.map(run)) => ended.map(drop),
+            () = until(&reached, &all_healthy) => Ok(()),
+            () = sleep(Duration::from_millis(STARTUP_MS_MAX)) => {
+                Err(SandboxError::Invalid(format!("the services were not ready after {} s", STARTUP_MS_MAX / 1000)))
+            }
+        }
+    }
+
+    /// Follows a container's program to its end.
+    async fn run_program(
+        self: &Arc<Self>,
+        target: Target,
+        position: usize,
+        all: &[Startup],
+        reached: &Reached,
+    ) -> Result<(), SandboxError> {
+        let startup = &all[position];
+        let reach = |condition| reached.send_modify(|all| all.push((position, condition)));
+        let is_awaited = |condition| all.iter().any(|other| other.depends_on.contains(&(position, condition)));
+        let of_image = self.program_of(&target).await?;
+        let argv = argv_of(&startup.program, &of_image);
+        let health = health_of(&startup.program.health, &of_image.health)
+            .filter(|_| !argv.is_empty() && !is_awaited(Condition::Completed));
+        if health.is_none() && is_awaited(Condition::Healthy) {
+            return Err(SandboxError::Invalid("has no health check, but another service waits for one".to_owned()));
+        }
+        until(reached, &startup.depends_on).await;
+        if argv.is_empty() {
+            [Condition::Started, Condition::Healthy, Condition::Completed].into_iter().for_each(reach);
+            return Ok(());
+        }
+        let terminal = startup.has_terminal.then_some(TERMINAL);
+        let start = Start {
+            argv,
+            tag: Some(TAG.to_owned()),
+            input: startup.has_input,
+            terminal,
+            restart: startup.restart,
+            ..Start::default()
+        };
+        let program = self.start(target.clone(), start).await?.without_limit();
+        reach(Condition::Started);
+        let mut is_healthy = false;
+        let check = async {
+            if let Some(health) = &health {
+                self.await_health(&target, health).await?;
+            }
+            is_healthy = true;
+            reach(Condition::Healthy);
+            pending().await
+        };
+        let (ended, output) = tokio::select! {
+            biased;
+            failed = check => return failed,
+            ended = program.finish() => ended?,
+        };
+        if ended.status != Status::Code(0) || !is_healthy {
+            let how = if ended.out_of_memory {
+                "ran out of memory".to_owned()
+            } else {
+                format!("exited with {}", ended.status.code())
+            };
+            return Err(SandboxError::Invalid(format!("{how} before the sandbox was ready: {output}")));
+        }
+        reach(Condition::Completed);
+        Ok(())
+    }
+
+    /// Keeps Docker's pauses. A quicker check would often pass for the temporary server that a database's image runs
+    /// while it initializes.
+    async fn await_health(self: &Arc<Self>, target: &Target, health: &Health) -> Result<(), SandboxError> {
+        let began = Instant::now();
+        let is_starting = || began.elapsed() < Duration::from_millis(health.start_period_ms);
+        let mut failures = 0;
+        loop {
+            let pause_ms = if is_starting() { health.start_interval_ms } else { health.interval_ms };
+            sleep(Duration::from_millis(pause_ms.max(INTERVAL_MS_MIN))).await;
+            let counts = !is_starting();
+            let start = Start { argv: health.test.clone(), timeout_ms: Some(health.timeout_ms), ..Start::default() };
+            let output = match self.start(target.clone(), start).await {
+                Err(SandboxError::Inside(failure)) => failure.reason,
+                started => match started?.finish().await? {
+                    (ended, _) if ended.status == Status::Code(0) => return Ok(()),
+                    (ended, output) => format!("its check exited with {}: {output}", ended.status.code()),
+                },
+            };
+            failures += u64::from(counts);
+            if failures >= health.retries {
+                return Err(SandboxError::Invalid(format!("is unhealthy: {output}")));
+            }
+        }
+    }
+}
+
+async fn until(reached: &Reached, wanted: &[(usize, Condition)]) {
+    drop(reached.subscribe().wait_for(|reached| wanted.iter().all(|it| reached.contains(it))).await);
+}
+
+/// A service with its own entrypoint does not get the image's command.
+fn argv_of(own: &Program, image: &Program) -> Vec<String> {
+    let entrypoint = own.entrypoint.as_ref().or(image.entrypoint.as_ref()).filter(|words| *words != &[""]);
+    let command = own
+        .command
+        .as_ref()
+        .filter(|it| !it.is_empty())
+        .or(image.command.as_ref().filter(|_| own.entrypoint.is_none()));
+    entrypoint.into_iter().chain(command).flatten().cloned().collect()
+}
+
+/// Fills in all fields. In the result, `test` is a program with its arguments.
+fn health_of(own: &Health, image: &Health) -> Option<Health> {
+    let first = |field: fn(&Health) -> u64, default| {
+        [field(own), field(image)].into_iter().find(|it| *it > 0).unwrap_or(default)
+    };
+    let (kind, words) = own.test.split_first().or(image.test.split_first())?;
+    let test = match kind.as_str() {
+        "CMD" => words.to_vec(),
+        "CMD-SHELL" => [&["/bin/sh".to_owned(), "-c".to_owned()], words].concat(),
+        _ => return None,
+    };
+    Some(Health {
+        test,
+        interval_ms: first(|it| it.interval_ms, INTERVAL_MS),
+        timeout_ms: first(|it| it.timeout_ms, TIMEOUT_MS),
+        start_period_ms: first(|it| it.start_period_ms, 0),
+        start_interval_ms: first(|it| it.start_interval_ms, START_INTERVAL_MS),
+        retries: first(|it| it.retries, RETRIES),
+    })
+}
