@@ -1,7 +1,7 @@
 # The commands for developers. Each says what it installs first, can be repeated, and leaves nothing running.
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-long test-all test-chaos test-fleet test-web test-security test-sandboxes test-harnesses test-forge test-scores test-hosts fuzz test-charts test-cluster test-dashboards test-platforms test-kernel test-compose test-packages package test-sim test-released bench lint fmt clean-services
+.PHONY: help build demo test test-long test-all test-chaos test-fleet test-web test-security test-sandboxes test-harnesses test-forge test-scores test-hosts test-docker fuzz test-charts test-cluster test-dashboards test-platforms test-kernel test-compose test-packages package test-sim test-released bench lint fmt clean-services
 
 help: ## prints this list
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -48,6 +48,9 @@ test-scores: ## tests the scores of evaluations, and compares row results with p
 
 test-hosts: ## tests power cuts, full disks, busy registries and other host faults; ROWS=short runs CI's subset
 	@scripts/test-hosts.sh $(ROWS)
+
+test-docker: ## tests `docker: true`, `push` and compose files with the Docker of Debian sid; ROWS=short runs CI's subset, with a stable Engine
+	@scripts/test-docker.sh $(ROWS)
 
 fuzz: ## runs libFuzzer on each parser for ten minutes; FOR=60 TARGETS=proxy,rows runs less
 	@scripts/fuzz.sh $(or $(FOR),600) $(TARGETS)

@@ -11,19 +11,12 @@ steps:
 
   - name: build-and-run
     image: docker:dind
-    services:
-      - name: docker
-        image: docker:dind
-        privileged: true
-        # Only on loopback, which the step shares: whoever reaches this port is root on the host.
-        command: [dockerd, "--host=tcp://127.0.0.1:2375"]
-        ready: {http: "http://docker:2375/_ping"}
-    env:
-      DOCKER_HOST: tcp://docker:2375
+    docker: true
     inputs:
       - {from: program, target: /context}
     workdir: /context
     run: |
-      printf 'FROM scratch\nCOPY busybox /\nENTRYPOINT ["/busybox", "echo"]\n' > Dockerfile
-      docker build --tag echo .
-      docker run --rm echo hello from a container in a step
+      printf 'FROM scratch\nCOPY busybox /\nENTRYPOINT ["/busybox"]\n' > Dockerfile
+      docker build --tag tools .
+      echo hello from a container in a step > greeting
+      docker run --rm --volume "$PWD:/work" tools cat /work/greeting

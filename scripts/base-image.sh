@@ -9,6 +9,8 @@
 #   base-image.sh postgres [TAG]    this machine's Postgres; default postgres:15
 #   base-image.sh crane [TAG]       this machine's crane; default alpine/crane:latest
 #   base-image.sh docker [TAG]      this machine's Docker Engine and client; default docker:dind
+#   base-image.sh docker-clients TAG
+#                                   sid's docker, compose and buildx, and Testcontainers for Python
 #   base-image.sh rabbitmq TAG, registry TAG, prometheus TAG
 #                                   this machine's, set up like the public images
 #   base-image.sh tools TAG         this machine's pip, npm, cargo, apt, git, curl and sudo
@@ -158,6 +160,7 @@ case ${1:-} in
     docker)
         host_image docker "${2:-docker:dind}" 'VOLUME /var/lib/docker' 'ENTRYPOINT ["entrypoint"]' 'CMD ["dockerd"]'
         ;;
+    docker-clients) host_image docker_clients "${2:?a tag}" ;;
     tools) host_image tools "${2:?a tag}" ;;
     clients) host_image clients "${2:?a tag}" ;;
     sandbox) host_image sandbox "${2:?a tag}" 'USER user' 'WORKDIR /home/user' ;;

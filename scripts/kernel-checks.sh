@@ -66,7 +66,7 @@ only_the_control_is_denied() {
 start_units() {
     head -c 32 /dev/urandom | install -o longshore -m 400 /dev/stdin /etc/longshore/secrets.key
     sed -i 's/^#\(LONGSHORE_SECRETS_KEY=\)/\1/' /etc/longshore/coordinator.env
-    echo LONGSHORE_NETWORK_ALLOW=guest:7420 >>/etc/longshore/worker.env
+    printf '%s\n' LONGSHORE_NETWORK_ALLOW=guest:7420 LONGSHORE_ALLOW_PRIVILEGED=true >>/etc/longshore/worker.env
     systemctl enable --now "${units[@]}"
     await 300 "the coordinator" longshore health
     await 300 "the worker" longshore health 127.0.0.1:7421
@@ -113,6 +113,7 @@ chmod -R a+rX "$checkout"
 cd /
 install_longshore
 "$root/scripts/base-image.sh" busybox
+"$root/scripts/base-image.sh" docker
 echo "Linux $(uname -r), $(systemctl --version | sed -n 1p), $(dockerd --version); up for $(cut -d. -f1 /proc/uptime) s"
 check "the guest has cgroup v2, systemd's cgroup driver, and AppArmor enforces docker-default" is_stock
 
@@ -126,7 +127,7 @@ systemctl stop rabbitmq-server
 useradd --create-home --groups docker dev
 chown -R dev "$dir"
 check "user: longshore run" user_runs_a_file
-"${as_user[@]}" longshore up --network-allow guest:7420 >"$dir/up.log" 2>&1 &
+"${as_user[@]}" longshore up --allow-privileged --network-allow guest:7420 >"$dir/up.log" 2>&1 &
 up=$!
 check "user: longshore up starts" await 300 "longshore up" longshore health
 "${as_user[@]}" "$checkout/scripts/kernel-pipelines.sh" "$dir" user

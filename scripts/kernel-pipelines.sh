@@ -122,6 +122,22 @@ network() {
     [ "$(containers allow none)" = 1 ]
 }
 
+docker_inside() {
+    submit docker
+    ends_with 0
+    [ "$(value inside limit)" = $((48 * mib)) ]
+}
+
+compose() {
+    local id
+    id=$(longshore sandbox create --compose "$root/tests/kernel/compose.yaml" --memory 64MiB --network guest)
+    [ "$(longshore sandbox exec "$id" -- wget -qO- http://web/hostname)" = web ]
+    longshore sandbox exec "$id-web" -- wget -qO- http://guest:7420/readyz
+    [ "$(longshore sandbox exec "$id-web" -- cat /proc/self/attr/current)" = 'docker-default (enforce)' ]
+    longshore sandbox rm "$id"
+    ends_with 130
+}
+
 secret() {
     echo open-sesame | longshore secret set WORD
     echo skeleton-key | longshore secret set KEY
@@ -147,5 +163,7 @@ check "$who: new and reused containers have the same limits" limits
 check "$who: peak memory is that of one whole command, without the page cache" peak_memory
 check "$who: a service" service
 check "$who: an allow list without the proxy" network
+check "$who: Docker inside a step, whose container uses the allow list" docker_inside
+check "$who: a sandbox's services reach each other and the allow list" compose
 check "$who: a secret" secret
 check "$who: a cancel" cancel

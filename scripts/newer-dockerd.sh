@@ -13,17 +13,5 @@ if ! dockerd --version | grep -qE 'version (1[0-9]|2[0-2])\.'; then
     exit
 fi
 
-dir=$cache/dockerd-trixie
-if [ ! -x "$dir/dockerd" ]; then
-    work=$(mktemp -d)
-    trap 'rm -rf "$work"' EXIT
-    mkdir -p "$dir" "$work/state/lists/partial" "$work/cache/archives/partial"
-    echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $(debian_mirror) trixie main" >"$work/sources.list"
-    say "downloading the Docker Engine of Debian trixie into $dir"
-    (cd "$work" && private_apt "$work" update && private_apt "$work" download docker.io/trixie) >"$work/apt.log" 2>&1 ||
-        { tail "$work/apt.log" >&2; die "cannot download docker.io"; }
-    dpkg-deb --extract "$work"/docker.io_*.deb "$work/files"
-    install "$work/files/usr/sbin/dockerd" "$dir/dockerd.new"
-    mv "$dir/dockerd.new" "$dir/dockerd"
-fi
-echo "$dir"
+unpack_programs trixie "$cache/dockerd-trixie" docker.io
+echo "$cache/dockerd-trixie"

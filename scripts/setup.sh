@@ -23,6 +23,9 @@
 #   setup.sh data-libraries
 #                    pandas, pyarrow, datasets and human-eval, for the long form of tests/scores
 #   setup.sh hosts   what demo needs, git, openssl, mke2fs, faketime, node, an image registry, and the Python packages of tests/hosts
+#   setup.sh docker  what demo needs, an image registry, a newer Docker Engine, and the Python packages of tests/docker
+#   setup.sh docker-clients
+#                    Docker of Debian sid with compose and buildx, and Testcontainers, for the long form of tests/docker
 #   setup.sh tls-clients
 #                    a JDK, Maven, sudo and pip, for the long form of tests/hosts
 #   setup.sh fuzz    a C++ compiler for libFuzzer
@@ -81,11 +84,11 @@ have bzip2          | bzip2
 have curl           | curl
 END
     if [[ $1 =~ ^(test|chaos|fleet|security|forge|charts|dashboards|compose)$ ]]; then echo 'have_postgres       | postgresql'; fi
-    if [[ $1 =~ ^(test|fleet|bench|hosts|compose)$ ]]; then echo 'have docker-registry| docker-registry'; fi
-    if [[ $1 =~ ^(test|chaos|fleet|bench|web|security|sandboxes|forge|scores|hosts|charts|dashboards)$ ]]; then echo 'python_venv         | python3-venv'; fi
+    if [[ $1 =~ ^(test|fleet|bench|hosts|docker|compose)$ ]]; then echo 'have docker-registry| docker-registry'; fi
+    if [[ $1 =~ ^(test|chaos|fleet|bench|web|security|sandboxes|forge|scores|hosts|docker|charts|dashboards)$ ]]; then echo 'python_venv         | python3-venv'; fi
     if [[ $1 =~ ^(bench|web|forge)$ ]]; then echo 'have chromium       | chromium fonts-dejavu-core'; fi
     if [[ $1 =~ ^(bench|web)$ ]]; then echo 'have nginx          | nginx'; fi
-    if [[ $1 =~ ^(test|bench|web|security|forge|hosts|charts)$ ]]; then echo 'have openssl        | openssl'; fi
+    if [[ $1 =~ ^(test|bench|web|security|forge|hosts|docker|charts)$ ]]; then echo 'have openssl        | openssl'; fi
     if [[ $1 =~ ^(test|chaos|bench|web|security|sandboxes|forge|scores|hosts)$ ]]; then echo 'have git            | git'; fi
     if [[ $1 =~ ^(charts|dashboards|compose)$ ]]; then echo 'have prometheus     | prometheus'; fi
     if [ "$1" = forge ]; then echo 'have git-lfs        | git-lfs'; fi
@@ -241,18 +244,7 @@ install_cargo_deb() {
 
 # Installs the plugins from Debian sid, because they will talk to sid's Docker Engine. Their only dependency there is
 # the C library.
-install_docker_plugins() {
-    local dir=$cache/docker-plugins package
-    if [ -d "$dir" ]; then return; fi
-    say "downloading Docker's plugins compose and buildx of Debian sid into $dir"
-    rm -rf "$dir.new"
-    mkdir -p "$dir.new"/{state/lists,cache/archives}/partial
-    echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $(debian_mirror) sid main" >"$dir.new/sources.list"
-    (cd "$dir.new" && private_apt "$dir.new" update && private_apt "$dir.new" download docker-{compose,buildx}/sid) >/dev/null
-    for package in "$dir.new"/*.deb; do dpkg-deb --extract "$package" "$dir.new/files"; done
-    mv "$dir.new/files/usr/libexec/docker/cli-plugins" "$dir"
-    rm -rf "$dir.new"
-}
+install_docker_plugins() { unpack_programs sid "$cache/docker-plugins" docker-compose docker-buildx; }
 
 install_rust_components() {
     local component
@@ -442,16 +434,17 @@ take_turn "setup-${1:-}"
 # A daemon that a package starts may have inherited the lock.
 trap end_turn EXIT
 case ${1:-} in
-    demo | test | bench | chaos | fleet | web | security | sandboxes | forge | scores | hosts | charts | dashboards | compose | packages | kernel)
+    demo | test | bench | chaos | fleet | web | security | sandboxes | forge | scores | hosts | docker | charts | dashboards | compose | packages | kernel)
         # shellcheck disable=SC2046  # a list of package names
         install_packages $(needs "$1" | missing_packages)
         if [ "$1" = test ]; then install_nextest; install_human_eval; fi
         if [ "$1" = charts ]; then install_helm; install_moto; fi
         if [ "$1" = fleet ]; then install_moto; install_crane; download_ci_packages; fi
         if [[ $1 =~ ^(bench|web)$ ]]; then install_python_packages web; fi
-        if [ "$1" = bench ]; then download_bench_packages; "$root/scripts/newer-dockerd.sh" >/dev/null; fi
+        if [ "$1" = bench ]; then download_bench_packages; fi
+        if [[ $1 =~ ^(bench|docker)$ ]]; then "$root/scripts/newer-dockerd.sh" >/dev/null; fi
         if [ "$1" = web ]; then install_nextest; download_surefire; fi
-        if [[ $1 =~ ^(security|forge|scores|hosts|charts|dashboards)$ ]]; then install_python_packages "$1"; fi
+        if [[ $1 =~ ^(security|forge|scores|hosts|docker|charts|dashboards)$ ]]; then install_python_packages "$1"; fi
         if [[ $1 =~ ^(bench|forge)$ ]]; then install_gitea; fi
         if [ "$1" = forge ]; then download_github; fi
         if [ "$1" = security ]; then install_human_eval; fi
@@ -472,6 +465,11 @@ case ${1:-} in
         install_packages $(printf '%s\n' 'python_venv | python3-venv' 'have openssl | openssl' | missing_packages)
         install_helm
         install_python_packages charts
+        ;;
+    docker-clients)
+        unpack_programs sid "$cache/docker-sid" docker.io docker-cli containerd
+        install_docker_plugins
+        install_python_packages docker clients
         ;;
     tls-clients)
         # shellcheck disable=SC2046

@@ -20,6 +20,7 @@ short() {
 1 hosts-short      test-hosts ROWS=short
 2 fleet-short      test-fleet ROWS=short
 2 scores-short     test-scores ROWS=short
+2 docker-short     test-docker ROWS=short
 3 forge-short      test-forge ROWS=short
 3 security-short   test-security ROWS=short
 END
@@ -36,6 +37,7 @@ all() {
 - forge       test-forge
 - scores      test-scores
 - hosts       test-hosts
+- docker      test-docker
 - sandboxes   test-sandboxes
 - harnesses   test-harnesses
 - dashboards  test-dashboards
@@ -109,7 +111,7 @@ interrupt() {
 # reports the error.
 install_ahead() {
     local profile
-    for profile in test charts sandboxes web forge fleet scores hosts; do scripts/setup.sh "$profile"; done
+    for profile in test charts sandboxes web forge fleet scores hosts docker; do scripts/setup.sh "$profile"; done
 }
 
 # Repeats the failures at the end, because some CI systems keep only the end of a long log.

@@ -25,6 +25,23 @@ private_apt() {
         -o APT::Sandbox::User= "$@"
 }
 
+# unpack_programs SUITE DIR PACKAGE...: puts the programs of another Debian's packages into DIR, unless DIR exists.
+unpack_programs() {
+    local suite=$1 dir=$2 work=$2.$$ package
+    shift 2
+    if [ -d "$dir" ]; then return; fi
+    say "downloading $* of Debian $suite into $dir"
+    mkdir -p "$work"/{state/lists/partial,cache/archives/partial,programs}
+    echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $(debian_mirror) $suite main" >"$work/sources.list"
+    (cd "$work" && private_apt "$work" update && private_apt "$work" download "${@/%//$suite}") >"$work/apt.log" 2>&1 ||
+        { tail "$work/apt.log" >&2; rm -rf "$work"; die "cannot download $*"; }
+    for package in "$work"/*.deb; do dpkg-deb --extract "$package" "$work/files"; done
+    find "$work/files/usr" -name share -prune -o -type f -executable -exec mv -t "$work/programs" {} +
+    # Another script may have been quicker.
+    mv -T "$work/programs" "$dir" || [ -d "$dir" ]
+    rm -rf "$work"
+}
+
 write_sources() {
     local keyring=/usr/share/keyrings/debian-archive-keyring.gpg archive signed=''
     [ ! -f "$keyring" ] || signed="[signed-by=$keyring] "

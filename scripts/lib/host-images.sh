@@ -66,24 +66,34 @@ crane_rootfs() {
     install -D "$(command -v crane)" "$1/usr/local/bin/crane"
 }
 
-# Containers started by this Docker Engine have no network, because the image lacks iptables.
 docker_rootfs() {
     local to=$1 program
     install -D "$(docker_path)" "$to/usr/local/bin/docker"
-    for program in dockerd containerd containerd-shim-runc-v2 runc; do
+    for program in dockerd containerd containerd-shim-runc-v2 runc docker-proxy iptables ip6tables; do
         install "$(command -v "$program")" "$to/usr/local/bin/$program"
     done
+    copy "$to" /usr/lib/*/xtables
     script "$to" entrypoint <<'END'
 # In cgroup v2, a group that has processes cannot pass controllers on.
 if [ -f /sys/fs/cgroup/cgroup.controllers ]; then
     mkdir -p /sys/fs/cgroup/engine
-    echo $$ >/sys/fs/cgroup/engine/cgroup.procs
+    for pid in $(cat /sys/fs/cgroup/cgroup.procs); do echo "$pid" >/sys/fs/cgroup/engine/cgroup.procs || true; done
     for controller in $(cat /sys/fs/cgroup/cgroup.controllers); do
         echo "+$controller" >/sys/fs/cgroup/cgroup.subtree_control
     done
 fi
-exec "$@" --bridge=none --iptables=false --ip6tables=false
+mount --make-rshared /
+exec "$@"
 END
+}
+
+# shellcheck disable=SC2154  # cache is set by common.sh
+docker_clients_rootfs() {
+    local to=$1
+    python_rootfs "$to"
+    cp -r "$cache"/docker-clients/lib/python*/site-packages/* "$to"/usr/local/lib/python*/dist-packages
+    install -D -t "$to/usr/local/bin" "$cache/docker-sid/docker"
+    install -D -t "$to/usr/libexec/docker/cli-plugins" "$cache"/docker-plugins/*
 }
 
 # ---- the images of compose.yaml and Dockerfile ---------------------------------------

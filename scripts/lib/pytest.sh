@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# For the suites in Python: tests/web, tests/security, tests/sandboxes, tests/forge, tests/scores, tests/hosts, tests/charts, tests/dashboards. Sourced after common.sh and session.sh.
+# For the suites in Python: tests/web, tests/security, tests/sandboxes, tests/forge, tests/scores, tests/hosts, tests/docker, tests/charts, tests/dashboards. Sourced after common.sh and session.sh.
 
 services=''
 
@@ -18,7 +18,8 @@ run_pytest() {
     pytest_of "$suite" "tests/$suite" "$@"
 }
 
-# start_services SUITE SERVICES: runs the services until the script ends. Exports their variables, and LONGSHORE_BINARY.
+# start_services SUITE SERVICES [FLAG...]: runs the services until the script ends. Exports their variables, and
+# LONGSHORE_BINARY.
 start_services() {
     local suite=$1 names=$2 engine
     cd "$root" || return
@@ -28,7 +29,7 @@ start_services() {
 
     LONGSHORE_BINARY=$(test_binary)
     export LONGSHORE_BINARY PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=$root/tests/python
-    "$root/scripts/services.sh" up "$services" --only "$names" --while $$
+    "$root/scripts/services.sh" up "$services" --only "$names" --while $$ "${@:3}"
     load_env "$services/env"
     for engine in ${LONGSHORE_TEST_DOCKER_1:-} ${LONGSHORE_TEST_DOCKER_2:-}; do
         DOCKER_HOST=$engine "$root/scripts/base-image.sh" test

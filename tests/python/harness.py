@@ -30,6 +30,18 @@ def until(what, condition):
     return found
 
 
+def docker(*arguments, engine=ENGINE):
+    command = ["docker", "--host", engine, *map(str, arguments)]
+    return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
+
+
+def host_image(kind):
+    """Makes an image with `scripts/base-image.sh`, and returns its name."""
+    tag = f"longshore-test/{kind}:latest"
+    subprocess.run([ROOT / "scripts/base-image.sh", kind, tag], env=os.environ | {"DOCKER_HOST": ENGINE}, check=True)
+    return tag
+
+
 def certificate(folder, name, hosts):
     """Creates `name.pem` and `name.key` in `folder`, signed by the certificate authority `ca.pem` there."""
     new = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2"]
@@ -86,6 +98,13 @@ class Longshore:
 
     def results(self, step):
         return [json.loads(line) for line in self.ok("results", "last", step, "--format", "jsonl").splitlines()]
+
+    def write(self, folder, files):
+        """Writes texts by their paths into a folder of the home directory, and returns that folder."""
+        for name, text in files.items():
+            (self.home / folder / name).parent.mkdir(parents=True, exist_ok=True)
+            (self.home / folder / name).write_text(text)
+        return self.home / folder
 
     def file(self, *steps):
         """Writes a pipeline file. By default, a step is named `s` and runs on busybox."""

@@ -7,7 +7,7 @@ import uuid
 import pytest
 import requests
 from e2b import Sandbox, Template
-from harness import ADMIN, ENGINE, TIMEOUT_S, Longshore
+from harness import ADMIN, ENGINE, TIMEOUT_S, Longshore, docker
 
 BASE = "longshore-test/sandbox:latest"
 SECOND_ENGINE = os.environ["LONGSHORE_TEST_DOCKER_2"]
@@ -27,11 +27,6 @@ def build(template, **how):
     name = uuid.uuid4().hex
     Template.build(template, name, on_build_logs=print, **how)
     return name
-
-
-def docker(*arguments):
-    command = ["docker", "--host", ENGINE, *map(str, arguments)]
-    return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
 
 
 def docker_build(directory):

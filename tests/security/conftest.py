@@ -3,12 +3,9 @@
 A test's docstring is its line of the table: the claim, ` | `, and what is tried.
 """
 
-import os
-import subprocess
-
 import packages
 import pytest
-from harness import ENGINE, ROOT, Longshore
+from harness import Longshore, host_image
 from network import World
 
 
@@ -22,19 +19,13 @@ def longshore(tmp_path):
 @pytest.fixture(scope="session")
 def tools():
     """An image with Python, the programs that fetch packages, and sudo."""
-    return image("tools")
+    return host_image("tools")
 
 
 @pytest.fixture(scope="session")
 def clients():
     """Like `tools`, with programs that ignore the proxy variables."""
-    return image("clients")
-
-
-def image(kind):
-    tag = f"longshore-test/{kind}:latest"
-    subprocess.run([ROOT / "scripts/base-image.sh", kind, tag], env=os.environ | {"DOCKER_HOST": ENGINE}, check=True)
-    return tag
+    return host_image("clients")
 
 
 @pytest.fixture(scope="session")

@@ -20,6 +20,7 @@ BREACHES = {
     "allow": ("networks", "network", {"network": {"allow": ["a.test"]}, "pool": "bare"}),
     "services": ("services", "services", {"services": [SERVICE], "pool": "bare"}),
     "privileged": ("privileged", "services", {"services": [SERVICE | {"privileged": True}]}),
+    "docker": ("privileged", "docker", {"docker": True}),
     "builds": ("builds", "image", {"image": {"build": "app"}}),
     "sudo": ("sudo", "sudo", {"sudo": True}),
     "images": ("images", "image", {"image": "other"}),

@@ -1,4 +1,4 @@
-//! `examples/docker.yaml`: a Docker Engine as a privileged service.
+//! `examples/docker.yaml`: a step with its own Docker Engine.
 
 use longshore_core::view::RunOutcome;
 use longshore_tests::engine::{docker, images};
@@ -27,7 +27,7 @@ pub(super) async fn in_a_step() -> String {
 
     let evidence = scenario.finish("built and ran an image that no host has".to_owned()).await;
     for engine in engines {
-        assert!(images(engine, "echo").is_empty(), "the step reached its host's Engine");
+        assert!(images(engine, "tools").is_empty(), "the step reached its host's Engine");
         assert_eq!(docker(engine, &["volume", "ls", "--quiet"]), "", "the service left its volume");
     }
     evidence

@@ -1,5 +1,6 @@
-//! Pipeline files, policies, and expressions.
+//! Pipeline files, policies, expressions and compose files.
 
+use longshore_pipeline::compose::{self, Project};
 use longshore_pipeline::{
     Pipeline, Scope, StepResult, breaches, locate, parse, parse_policy, to_dot, to_text, validate,
 };
@@ -42,4 +43,19 @@ pub(crate) fn expression(bytes: &[u8]) {
             }
         }
     }
+}
+
+/// The text after `=====` is that of every environment file. No accepted path may lead out of the project.
+pub(crate) fn compose(bytes: &[u8]) {
+    let Ok(text) = str::from_utf8(bytes) else { return };
+    let (text, env) = text.split_once("=====").unwrap_or((text, ""));
+    let check = |path: &str| assert!(path.starts_with("./") && path.split('/').all(|part| part != ".."), "{path}");
+    let read = |path: &str| {
+        check(path);
+        Ok(Some(env.to_owned()))
+    };
+    let project = Project { file: "task/compose.yaml", main: None, variables: &[].into(), read: &read };
+    let Ok(read) = compose::read(&project, text).map_err(|errors| format!("{errors:#}")) else { return };
+    let contexts = read.services.iter().filter_map(|it| Some(&it.service.build.as_ref()?.path));
+    contexts.chain(read.binds.values()).for_each(|path| check(path));
 }

@@ -14,9 +14,10 @@ mod streams;
 pub type Target = fn(&[u8]);
 
 /// All fuzz targets, with their names.
-pub const TARGETS: [(&str, Target); 9] = [
+pub const TARGETS: [(&str, Target); 11] = [
     ("pipeline", language::pipeline),
     ("expression", language::expression),
+    ("compose", language::compose),
     ("rows", files::rows),
     ("archive", files::archive),
     ("report", files::report),
@@ -24,6 +25,7 @@ pub const TARGETS: [(&str, Target); 9] = [
     ("mask", streams::mask),
     ("proxy", streams::proxy),
     ("dns", streams::dns),
+    ("docker", streams::docker),
 ];
 
 #[cfg(test)]

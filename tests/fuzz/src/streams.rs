@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use longshore_protocol::features::normal_host;
+use longshore_supervisor::docker_api::read_request;
 use longshore_supervisor::mask::Masker;
 use longshore_supervisor::wire::{Decoder, FromSupervisor, Message, ToSupervisor, encode};
 use longshore_worker::egress::dns::{QUERY_BYTES_MAX, answer};
@@ -104,6 +105,15 @@ pub(crate) fn dns(bytes: &[u8]) {
             assert_eq!(answer(&reply, look_up).await, None);
         }
     });
+}
+
+/// What is sent to a step's Engine must be one whole request again.
+pub(crate) fn docker(mut bytes: &[u8]) {
+    if let Ok(sent) = read_request(&mut bytes, |path| format!("/step{path}")) {
+        let mut rest = &sent[..];
+        // The added header may be one too many.
+        assert!(read_request(&mut rest, str::to_owned).is_err() || rest.is_empty());
+    }
 }
 
 async fn server(mut stream: DuplexStream, is_http: bool) {
