@@ -29,9 +29,9 @@ steps:
         test: {make: test}
         web-short: {make: test-web ROWS=short}
         hosts-short: {make: test-hosts ROWS=short}
-        docker-short: {make: test-docker ROWS=short}
         fleet-short: {make: test-fleet ROWS=short}
         scores-short: {make: test-scores ROWS=short}
+        docker-short: {make: test-docker ROWS=short}
         forge-short: {make: test-forge ROWS=short}
         security-short: {make: test-security ROWS=short}
     image: docker:cli

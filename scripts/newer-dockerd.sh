@@ -13,5 +13,5 @@ if ! dockerd --version | grep -qE 'version (1[0-9]|2[0-2])\.'; then
     exit
 fi
 
-unpack_programs trixie "$cache/dockerd-trixie" docker.io
-echo "$cache/dockerd-trixie"
+unpack_programs trixie "$cache/docker-trixie" docker.io
+echo "$cache/docker-trixie"

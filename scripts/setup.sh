@@ -98,7 +98,7 @@ END
     if [ "$1" = web ]; then printf '%s\n' 'have mvn | maven' 'have javac | default-jdk-headless'; fi
     if [ "$1" = kernel ]; then printf '%s\n' 'have qemu-system-x86_64 | qemu-system-x86' 'have mke2fs | e2fsprogs'; fi
     if [ "$1" = test ]; then echo 'have pgbouncer      | pgbouncer'; fi
-    if [[ $1 =~ ^(chaos|bench|sandboxes)$ ]]; then echo 'have pgrep          | procps'; fi
+    if [[ $1 =~ ^(chaos|bench|sandboxes|docker)$ ]]; then echo 'have pgrep          | procps'; fi
     if [[ $1 =~ ^(security|hosts)$ ]]; then echo 'have mke2fs         | e2fsprogs'; fi
     if [[ $1 =~ ^(test|security|sandboxes)$ ]]; then echo 'have runsc          | runsc'; fi
     if [[ $1 =~ ^(bench|security|forge)$ ]]; then echo 'have npm            | npm'; fi

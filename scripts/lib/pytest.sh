@@ -43,7 +43,7 @@ again_without_network() {
     binary=$(test_binary)
     as_root env "PATH=$PATH" "CARGO_TARGET_DIR=$target" "XDG_CACHE_HOME=${cache%/*}" "LONGSHORE_TEST_BINARY=$binary" \
         "SCREENSHOTS=${SCREENSHOTS:-}" "SEED=${SEED:-}" "HISTORIES=${HISTORIES:-}" "RELEASED_BINARY=${RELEASED_BINARY:-}" \
-        unshare --net "$1" --inside "${@:2}"
+        "DOCKER_STORE=${DOCKER_STORE:-}" unshare --net "$1" --inside "${@:2}"
 }
 
 # pytest_of ENVIRONMENT TESTS [short] ARGUMENTS...: `short` selects the tests with that mark, which CI runs.

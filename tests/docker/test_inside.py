@@ -1,7 +1,9 @@
 """`docker: true`, with Docker's own clients."""
 
+import subprocess
+
 import pytest
-from harness import ADMIN, BUSYBOX, docker, host_image
+from harness import ADMIN, BUSYBOX, TIMEOUT_S, docker, host_image, until
 
 IMPORT = "tar -cC /usr/bin busybox | docker import --change 'ENTRYPOINT [\"/busybox\"]' - box\n"
 
@@ -110,8 +112,12 @@ def test_the_engine_starts_at_first_use_and_says_why_it_cannot(run):
     assert "unknown flag: --wrong" in run("docker ps", docker={"flags": ["--wrong"]}, ends="failed").text
 
 
-def test_a_timeout_ends_the_containers(run):
-    run(IMPORT + "docker run box sleep 600", timeout="15s", ends="timed_out")
+def test_a_cancel_ends_the_containers(user, dind):
+    step = {"image": dind, "docker": True, "run": IMPORT + "docker run box sh -c 'echo up $((6 * 7)); sleep 6007'"}
+    _, process = user.start("up 42", "run", user.file(step), "--allow-privileged", token=None)
+    process.terminate()
+    process.wait(TIMEOUT_S)
+    assert subprocess.run(["pgrep", "-f", "sleep 6007$"], check=False).returncode == 1
 
 
 def test_a_released_pipeline_with_a_privileged_service_still_works(run, dind):
@@ -137,14 +143,16 @@ def test_it_needs_the_flag_and_the_policy(user, dind):
     assert "`privileged`" in user.refused("sandbox", "create", dind, "--docker", "--network", "none", token=ADMIN)
 
 
-def test_the_containers_of_a_sandbox_survive_a_restart_of_the_worker(user, dind):
+def test_sandboxes_with_one_cache_keep_their_own_containers_across_a_restart_of_the_worker(user, dind):
     user.env["LONGSHORE_TOKEN"] = ADMIN
     worker = user.coordinator().worker(ADMIN, "--allow-privileged", state="w")
-    box = user.ok("sandbox", "create", dind, "--docker").strip()
-    user.ok("sandbox", "exec", box, "--", "sh", "-ec", IMPORT + "docker run -d --name kept box sleep 600")
+    boxes = [user.ok("sandbox", "create", dind, "--docker", "--cache", "/var/lib/docker").strip() for _ in range(2)]
+    for box in boxes:
+        user.ok("sandbox", "exec", box, "--", "sh", "-ec", IMPORT + "docker run -d --name kept box sleep 600")
     worker.kill()
     worker.wait()
     user.worker(ADMIN, "--allow-privileged", state="w")
-    assert user.ok("sandbox", "exec", box, "--", "docker", "exec", "kept", "/busybox", "echo", "alive") == "alive\n"
-    user.ok("sandbox", "rm", box)
-    user.call("watch", "last")
+    for box in boxes:
+        user.ok("sandbox", "exec", box, "--", "docker", "exec", "kept", "/busybox", "mkdir", "/only-once")
+    user.ok("sandbox", "rm", *boxes)
+    until("the Engines are gone", lambda: ".dockerd" not in docker("ps", "--all"))

@@ -77,6 +77,7 @@ def test_a_cached_parent_is_pushed_with_the_current_sources(user, host):
     assert "cached" in ended.text
 
 
+@pytest.mark.short
 def test_a_refused_push_fails_with_its_reason(user, host):
     ended = user.run(
         {"name": "wrong", "push": {"to": f"{host}/app", "login": LOGIN | {"user": "other"}}},

@@ -7,6 +7,7 @@ import pytest
 from conftest import BASE, containers, out
 from e2b import Sandbox, SandboxException
 from harness import ADMIN, BUSYBOX, ROOT, docker, until
+from test_network import HOST, LOOK_UP, allow
 
 IDLE = {"image": BUSYBOX, "command": "sleep 600"}
 
@@ -44,7 +45,9 @@ def test_three_services_reach_each_other_and_survive_a_restart_of_the_worker(new
     before = look()
     pages = ["built in two stages", "shared", "main"]
     assert [it[:-1] for it in before] == [["main", "/", *pages], ["web", "/www", *pages], ["files", "/", *pages]]
-    assert len(containers(name)) == 3 and name in docker("volume", "ls")
+    assert (
+        len(containers(name)) == 3 and name in docker("volume", "ls") and list(fleet.home.rglob(f"longshore.*{name}*"))
+    )
     fleet.workers["w"].send_signal(stop)
     fleet.workers["w"].wait()
     fleet.start_worker()
@@ -69,6 +72,11 @@ def test_a_pool_and_caches_need_a_token_that_may_submit(new_fleet):
     for flags in (["--pool", "large"], ["--cache", "/c"]):
         assert "submit" in fleet.refused("sandbox", "create", *flags, token=agent)
     assert Sandbox.kill(create(fleet, "--pool", "large"))
+
+
+def test_the_engine_is_asked_for_a_gpu(new_fleet):
+    fleet = new_fleet().start_worker("w", "--gpus", "example.com/missing=a")
+    assert "cdi" in fleet.refused("sandbox", "create", "--gpus", 1, token=ADMIN).lower()
 
 
 def test_a_dockerfile_becomes_a_template_for_the_sdk(fleet):
@@ -111,14 +119,16 @@ def test_services_start_in_their_order_and_restart(fleet):
 
 
 def test_a_service_has_the_network_of_its_sandbox_unless_the_file_forbids_it(new_fleet):
-    fleet = new_fleet().start_worker()
-    flags = compose(fleet, main=IDLE, online=IDLE, offline=IDLE | {"network_mode": "none"})
-    box = create(fleet, *flags, "--network", "allowed.test")
-    for service in ("online", "offline"):
-        sh(fleet, f"{box}-{service}", f"! wget {service}.test")
+    fleet = new_fleet().start_worker("w", "--network-allow", "127.0.0.1")
+    flags = compose(fleet, main=IDLE, online=IDLE | {"image": BASE}, offline=IDLE | {"network_mode": "none"})
+    box = create(fleet, *flags, "--network", "none")
+    assert allow(Sandbox.connect(box), HOST).ok
+    fetch = "wget -qO- " + fleet.url.replace("127.0.0.1", sh(fleet, f"{box}-online", LOOK_UP)) + "/readyz"
+    sh(fleet, f"{box}-online", f"{fetch}; ! wget other.test")
+    sh(fleet, f"{box}-offline", f"! {fetch}")
     Sandbox.kill(box)
-    refused = fleet.ended(fleet.call("watch", "last", token=ADMIN), ADMIN).observed("sandbox")["refused"]
-    assert refused == ["online.test:53"]
+    observed = fleet.ended(fleet.call("watch", "last", token=ADMIN), ADMIN).observed("sandbox")
+    assert observed["refused"] == ["other.test:53"]
 
 
 @pytest.mark.parametrize(
@@ -127,7 +137,7 @@ def test_a_service_has_the_network_of_its_sandbox_unless_the_file_forbids_it(new
         ({"command": "sh -c 'echo no license; exit 3'", "healthcheck": {"test": "false"}}, "no license"),
         ({"healthcheck": {"test": "echo ill; false", "interval": "50ms"}}, "`db` is unhealthy"),
         ({"command": "missing"}, "`db`"),
-        ({"build": "."}, "db"),
+        ({"build": "."}, "build"),
     ],
 )
 def test_a_service_that_does_not_start_is_named(fleet, service, message):
