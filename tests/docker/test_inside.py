@@ -109,7 +109,7 @@ def test_links_streams_and_the_socket_behave_as_on_a_machine(run):
 
 def test_the_engine_starts_at_first_use_and_says_why_it_cannot(run):
     run("test -S /var/run/docker.sock; ! pidof dockerd", docker=True)
-    assert "unknown flag: --wrong" in run("docker ps", docker={"flags": ["--wrong"]}, ends="failed").text
+    assert "unknown flag: --wrong" in run(IMPORT, docker={"flags": ["--wrong"]}, ends="failed").text
 
 
 def test_a_cancel_ends_the_containers(user, dind):

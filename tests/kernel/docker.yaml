@@ -7,6 +7,7 @@ steps:
     network: {allow: [guest]}
     workdir: /work
     run: |
+      docker version
       tar -cC /usr/bin busybox | docker import - box
       docker run --detach --name left --memory 48m --volume /work:/work box /busybox sleep 3600
       docker exec left /busybox wget -qO /work/ready http://guest:7420/readyz

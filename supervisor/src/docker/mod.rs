@@ -72,7 +72,10 @@ fn join_step() -> io::Result<UnixListener> {
 fn answer(client: &UnixStream, started: io::Result<()>) {
     let mut relay = match open_relay(client, started) {
         Ok(relay) => relay,
-        Err(error) => return refuse(client, &error),
+        Err(error) => {
+            refuse(client, &error);
+            return drop(io::copy(&mut &*client, &mut io::sink()));
+        }
     };
     let mut buffer = vec![0; BUFFER_BYTES];
     while relay.advance(&mut buffer) {
@@ -95,7 +98,9 @@ fn open_relay(client: &UnixStream, started: io::Result<()>) -> io::Result<Relay>
 }
 
 fn refuse(mut client: &UnixStream, error: &io::Error) {
-    let head = "HTTP/1.1 500 Internal Server Error\r\nContent-Type: application/json\r\nConnection: close\r\n\r\n";
-    let body = serde_json::json!({ "message": format!("the step's Docker Engine: {error}") });
-    let _ = client.write_all(format!("{head}{body}").as_bytes()); // the client may have left
+    let head = "HTTP/1.1 500 Internal Server Error\r\nContent-Type: application/json\r\nConnection: close";
+    let body = serde_json::json!({ "message": format!("the step's Docker Engine: {error}") }).to_string();
+    // Without a length, a client whose upload was not read would report a reset instead of this message.
+    let response = format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    let _ = client.write_all(response.as_bytes()); // the client may have left
 }
