@@ -49,6 +49,7 @@ async fn answer(mut connection: UnixStream, version: &str, heard: &Heard) {
         "version" => ("200 OK", version),
         "info" => ("200 OK", r#"{"ID": "one", "NCPU": 2}"#),
         _ if line.contains("/containers/json") => ("200 OK", "[]"),
+        _ if line.contains("/volumes?") => ("200 OK", "{}"),
         _ if line.contains("/volumes/create") => ("201 Created", VOLUME),
         _ if line.contains("/images/going/") => ("500 Internal Server Error", r#"{"message": "layer does not exist"}"#),
         _ if line.contains("/images/hollow/") => ("200 OK", HOLLOW_IMAGE),
