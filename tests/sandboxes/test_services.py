@@ -24,10 +24,9 @@ def compose(fleet, **services):
     return ["--compose", fleet.write("project", {"compose.yaml": json.dumps({"services": services})}) / "compose.yaml"]
 
 
-def nothing_is_left(fleet, name):
+def nothing_is_left(name):
     until("the containers are gone", lambda: not containers(name))
     until("the volumes are gone", lambda: name not in docker("volume", "ls"))
-    until("the sockets are gone", lambda: not list(fleet.home.rglob(f"longshore.*{name}*")))
 
 
 @pytest.mark.parametrize("stop", [pytest.param(signal.SIGKILL, marks=pytest.mark.short), signal.SIGTERM])
@@ -45,15 +44,16 @@ def test_three_services_reach_each_other_and_survive_a_restart_of_the_worker(new
     before = look()
     pages = ["built in two stages", "shared", "main"]
     assert [it[:-1] for it in before] == [["main", "/", *pages], ["web", "/www", *pages], ["files", "/", *pages]]
-    assert (
-        len(containers(name)) == 3 and name in docker("volume", "ls") and list(fleet.home.rglob(f"longshore.*{name}*"))
-    )
+    assert len(containers(name)) == 3 and name in docker("volume", "ls")
+    sockets = list(fleet.home.rglob("call"))
+    assert len(sockets) == 3
     fleet.workers["w"].send_signal(stop)
     fleet.workers["w"].wait()
     fleet.start_worker()
     assert look() == before
     fleet.ok("sandbox", "rm", box, token=ADMIN)
-    nothing_is_left(fleet, name)
+    nothing_is_left(name)
+    until("the sockets are gone", lambda: not any(socket.parent.exists() for socket in sockets))
 
 
 def test_a_sandbox_has_a_size_and_caches_and_needs_no_bash(fleet):
@@ -104,7 +104,7 @@ def test_the_sdk_reaches_a_service_and_pauses_it_too(fleet):
     docker("kill", container)
     with pytest.raises(SandboxException, match="fleet's fault.*the service `db`"):
         until("the sandbox has ended with its service", lambda: not box.is_running())
-    nothing_is_left(fleet, fleet.last_container())
+    nothing_is_left(fleet.last_container())
 
 
 def test_services_start_in_their_order_and_restart(fleet):
@@ -137,14 +137,14 @@ def test_a_service_has_the_network_of_its_sandbox_unless_the_file_forbids_it(new
         ({"command": "sh -c 'echo no license; exit 3'", "healthcheck": {"test": "false"}}, "no license"),
         ({"healthcheck": {"test": "echo ill; false", "interval": "50ms"}}, "`db` is unhealthy"),
         ({"command": "missing"}, "`db`"),
-        ({"build": "."}, "build"),
+        ({"build": "."}, "cannot be built"),
     ],
 )
 def test_a_service_that_does_not_start_is_named(fleet, service, message):
     fleet.write("project", {"Dockerfile": f"FROM {BUSYBOX}\nRUN false"})
     flags = compose(fleet, main=IDLE | {"image": BASE, "volumes": [".:/project"]}, db=IDLE | service)
     assert message in fleet.refused("sandbox", "create", *flags, token=ADMIN)
-    nothing_is_left(fleet, fleet.last_container())
+    nothing_is_left(fleet.last_container())
 
 
 @pytest.mark.short
