@@ -14,8 +14,8 @@ struct Counter {
 
 const OOM_KILLS: Counter =
     Counter { controller: "memory", files: ["memory.oom_control", "memory.events"], line: "oom_kill" };
-/// Only cgroup v2 has this line.
-const OWN_OOMS: Counter = Counter { line: "oom", ..OOM_KILLS };
+/// Only cgroup v2 has this line beside that of [`OOM_KILLS`].
+const OWN_OOMS: &str = "oom";
 const FAILED_FORKS: Counter = Counter { controller: "pids", files: ["pids.events"; 2], line: "max" };
 const THROTTLED: Counter = Counter { controller: "cpu", files: ["cpu.stat"; 2], line: "nr_throttled" };
 
@@ -51,32 +51,37 @@ impl Groups {
     pub(crate) fn counts(&self) -> Counts {
         let read = |counter: &Counter, path: Option<&Path>| path.and_then(|path| counter.read(path)).unwrap_or(0);
         Counts {
-            oom_kills: self.oom_kills(),
-            own_ooms: self.own_ooms(),
             failed_forks: read(&FAILED_FORKS, self.pids.as_deref()),
             throttled: read(&THROTTLED, self.cpu.as_deref()),
+            ..self.memory_counts()
         }
     }
 
-    /// Reads only the number of OOM kills, which is one of the [`counts`](Self::counts).
-    pub(crate) fn oom_kills(&self) -> u64 {
-        self.memory.as_deref().and_then(|path| OOM_KILLS.read(path)).unwrap_or(0)
+    /// Reads only those [`counts`](Self::counts) that concern memory.
+    pub(crate) fn memory_counts(&self) -> Counts {
+        let text = self.memory.as_deref().and_then(|path| fs::read_to_string(path).ok()).unwrap_or_default();
+        let oom_kills = counter(&text, OOM_KILLS.line).unwrap_or(0);
+        Counts { oom_kills, own_ooms: counter(&text, OWN_OOMS), failed_forks: 0, throttled: 0 }
     }
 
     /// Whether the container has certainly not run into its own memory limit since `before`.
     pub(crate) fn stayed_below_memory_limit(&self, before: Counts) -> bool {
         if before.own_ooms.is_some() {
-            return self.own_ooms() == before.own_ooms;
+            return self.memory_counts().own_ooms == before.own_ooms;
         }
         // cgroup v1 has only the container's highest usage, which a failed allocation leaves a little below the limit.
-        let read =
-            |name| fs::read_to_string(self.memory.as_deref()?.with_file_name(name)).ok()?.trim().parse::<u64>().ok();
-        let highest = read("memory.max_usage_in_bytes").max(read("memory.memsw.max_usage_in_bytes"));
-        highest.zip(read("memory.limit_in_bytes")).is_some_and(|(highest, limit)| highest < limit / 10 * 9)
+        let highest =
+            self.memory_number("memory.max_usage_in_bytes").max(self.memory_number("memory.memsw.max_usage_in_bytes"));
+        highest.zip(self.memory_limit()).is_some_and(|(highest, limit)| highest < limit / 10 * 9)
     }
 
-    fn own_ooms(&self) -> Option<u64> {
-        OWN_OOMS.read(self.memory.as_deref()?)
+    /// The limit that the kernel enforces, which includes the pool's headroom.
+    pub(crate) fn memory_limit(&self) -> Option<u64> {
+        self.memory_number("memory.max").or_else(|| self.memory_number("memory.limit_in_bytes"))
+    }
+
+    fn memory_number(&self, file: &str) -> Option<u64> {
+        fs::read_to_string(self.memory.as_deref()?.with_file_name(file)).ok()?.trim().parse().ok()
     }
 
     pub(crate) fn knows_memory(&self) -> bool {

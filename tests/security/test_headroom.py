@@ -6,7 +6,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from harness import AS_ROOT, ENGINE
+from harness import ADMIN, AS_ROOT, BUSYBOX, ENGINE
 
 
 def step(name, asks_mib, uses_mib):
@@ -59,3 +59,13 @@ def test_a_full_host_fails_only_a_step_above_its_request(longshore, small_host):
     )
     assert ended.outcome("above") == "oom_killed" and ended.observed("above") == {"hit_host_memory": True}
     assert len(ended.steps["below"]["attempts"]) > 1 and "used less than its `memory`" in ended.text
+
+
+def test_a_sandbox_says_whose_memory_ran_out(longshore, small_host):
+    """Memory has headroom | a sandbox at a multiple of its request, and on a host that runs out"""
+    longshore.coordinator().worker(ADMIN, "--memory-headroom", 3)
+    for asks, message in [("40MiB", "limit is `memory: 120MiB`"), ("400MiB", "the host ran out of memory")]:
+        box = longshore.ok("sandbox", "create", BUSYBOX, "--memory", asks, token=ADMIN).strip()
+        fill = ["dd", "if=/dev/zero", "of=/dev/null", "bs=300M", "count=1"]
+        assert message in longshore.refused("sandbox", "exec", box, "--", *fill, token=ADMIN)
+        longshore.ok("sandbox", "rm", box, token=ADMIN)

@@ -145,17 +145,24 @@ fn events(following: Following, memory_bytes: u64) -> impl Stream<Item = Result<
                 ))],
                 false,
             ),
-            Ok(Output::Ended(Ended { status, out_of_memory, .. })) => {
-                let limit = LimitHit { limit: LimitKind::Memory, value: memory_bytes };
-                let cause = out_of_memory
-                    .then(|| format!("a process ran out of memory and was killed: the sandbox's limit is `{limit}`"));
-                (cause.as_deref().map(note).into_iter().chain([Ok(end(status, cause.clone()))]).collect(), false)
+            Ok(Output::Ended(ended)) => {
+                let cause = ended.out_of_memory.then(|| memory_note(ended, memory_bytes));
+                (cause.as_deref().map(note).into_iter().chain([Ok(end(ended.status, cause.clone()))]).collect(), false)
             }
             Err(error) => (vec![Err(error.into())], false),
         };
         Some((stream::iter(events), goes_on.then_some(following)))
     });
     stream::iter([Ok(started)]).chain(rest.flatten()).map(|event| event.map(|event| json!({ "event": event })))
+}
+
+fn memory_note(ended: Ended, asked_bytes: u64) -> String {
+    let limit = LimitHit { limit: LimitKind::Memory, value: ended.memory_limit.unwrap_or(asked_bytes) };
+    if ended.host_lacked_memory {
+        format!("a process was killed because the host ran out of memory; the sandbox was below its limit `{limit}`")
+    } else {
+        format!("a process ran out of memory and was killed: the sandbox's limit is `{limit}`")
+    }
 }
 
 /// The event for the end of a process. A process that a signal killed gets the exit code that a shell would report.

@@ -116,4 +116,10 @@ pub struct Ended {
     pub timed_out: bool,
     /// Whether the process failed, and the kernel OOM-killed some process of the sandbox while it ran.
     pub out_of_memory: bool,
+    /// With `out_of_memory`: whether the sandbox had not reached its own limit.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub host_lacked_memory: bool,
+    /// With `out_of_memory`: the sandbox's limit in bytes, including the pool's headroom.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub memory_limit: Option<u64>,
 }

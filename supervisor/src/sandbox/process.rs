@@ -13,7 +13,7 @@ use rustix::termios::{Winsize, tcsetwinsize};
 use super::defaults::Defaults;
 use super::history::History;
 use super::tree;
-use crate::cgroup::Groups;
+use crate::cgroup::{Counts, Groups};
 use crate::{pipes, prepare, sys};
 
 /// The most bytes to read from a stream after its process has ended. This is a pipe's largest size, so any further
@@ -30,7 +30,7 @@ pub(super) struct Process {
     streams: Streams,
     pub(super) kill_at_ms: Option<u64>,
     timed_out: bool,
-    oom_kills_before: u64,
+    counts_before: Counts,
 }
 
 /// The supervisor's ends of a process's streams. If the process has a terminal, that terminal serves as both the input
@@ -50,7 +50,7 @@ impl Process {
         plan.has_terminal = start.terminal.is_some();
         plan.keeps_orphans = !start.as_step;
         let (streams, theirs) = Streams::open(&start, plan.uid).map_err(|error| Failure::of("its streams", error))?;
-        let oom_kills_before = groups.oom_kills();
+        let counts_before = groups.memory_counts();
         let pid = sys::spawn(&plan, theirs.each_ref().map(AsFd::as_fd));
         Ok(Self {
             pid: pid.map_err(|error| refusal(prepare::explain(&command, &error)))?,
@@ -61,7 +61,7 @@ impl Process {
             status: None,
             streams,
             timed_out: false,
-            oom_kills_before,
+            counts_before,
         })
     }
 
@@ -120,8 +120,15 @@ impl Process {
     pub(super) fn finish(&mut self, groups: &Groups, needed: Option<u64>, scratch: &mut [u8]) -> Vec<OwnedFd> {
         let Some(status) = self.status.filter(|_| self.ended.is_none()) else { return Vec::new() };
         self.read(|_| true, LEFT_BYTES_MAX, needed, scratch);
-        let out_of_memory = status != Status::Code(0) && groups.oom_kills() > self.oom_kills_before;
-        self.ended = Some(Ended { status, timed_out: self.timed_out, out_of_memory });
+        let out_of_memory =
+            status != Status::Code(0) && groups.memory_counts().oom_kills > self.counts_before.oom_kills;
+        self.ended = Some(Ended {
+            status,
+            timed_out: self.timed_out,
+            out_of_memory,
+            host_lacked_memory: out_of_memory && groups.stayed_below_memory_limit(self.counts_before),
+            memory_limit: out_of_memory.then(|| groups.memory_limit()).flatten(),
+        });
         // Free the arguments and the environment, because only running processes are listed.
         (self.start.argv, self.start.env) = Default::default();
         self.streams.input = None;

@@ -210,7 +210,17 @@ async fn follow(caller: &mut DuplexStream, pid: u32, run: Arc<Run>, mut at: u64)
         Some(ExitStatus::Signal(signal)) => Status::Signal(signal),
         None => Status::Signal(KILL),
     };
-    send(caller, &Reply::Ended(Ended { status, timed_out: false, out_of_memory: false })).await
+    send(
+        caller,
+        &Reply::Ended(Ended {
+            status,
+            timed_out: false,
+            out_of_memory: false,
+            host_lacked_memory: false,
+            memory_limit: None,
+        }),
+    )
+    .await
 }
 
 async fn send(caller: &mut DuplexStream, reply: &Reply) -> std::io::Result<()> {

@@ -202,7 +202,8 @@ async fn exit_of<E: Engine>(
 fn describe(ServiceExit { code, oom_killed }: ServiceExit, service: &Service) -> String {
     match service.resources.memory_bytes.map(|value| LimitHit { limit: LimitKind::Memory, value }) {
         _ if !oom_killed => format!("exited with {code}"),
-        Some(limit) => format!("ran out of memory at its limit `{limit}`"),
+        // The Engine does not say whether the container or the host was full.
+        Some(limit) => format!("ran out of memory (its limit is `{limit}`)"),
         None => "ran out of memory".to_owned(),
     }
 }
