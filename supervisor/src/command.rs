@@ -21,7 +21,7 @@ use crate::prepare;
 use crate::provide::{self, Provided, SECRET_FAILED};
 use crate::proxy::Proxy;
 use crate::ring::Ring;
-use crate::sandbox::Sandbox;
+use crate::sandbox::{Sandbox, tree};
 use crate::sys;
 use crate::watch::Watch;
 
@@ -247,7 +247,7 @@ impl Command {
         // A sandbox's processes get no grace period, because nothing would read what they produce during it.
         let (kill_at_ms, grace_ms) = if self.sandbox.is_some() { (0, 0) } else { (kill_at_ms, grace_ms) };
         if self.kill_at_ms.is_none() && grace_ms > 0 {
-            sys::signal_all(libc::SIGTERM);
+            tree::terminate_own();
         }
         self.kill_at_ms = Some(self.kill_at_ms.map_or(kill_at_ms, |known| known.min(kill_at_ms)));
     }

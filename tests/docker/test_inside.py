@@ -120,6 +120,15 @@ def test_a_cancel_ends_the_containers(user, dind):
     assert subprocess.run(["pgrep", "-f", "sleep 6007$"], check=False).returncode == 1
 
 
+def test_a_trap_can_still_use_the_engine(run):
+    script = """
+        docker run --detach --name kept --init box sleep 600
+        trap 'docker exec kept /busybox echo trapped $((6 * 7))' TERM
+        sleep 600 & wait
+    """
+    assert "trapped 42" in run(IMPORT + script, timeout="40s", ends="timed_out").text
+
+
 def test_a_released_pipeline_with_a_privileged_service_still_works(run, dind):
     service = {"name": "docker", "image": dind, "privileged": True, "ready": {"http": "http://docker:2375/_ping"}}
     service["command"] = ["dockerd", "--host=tcp://127.0.0.1:2375"]

@@ -25,7 +25,7 @@ use crate::relay::Relay;
 use crate::sys;
 
 /// Where clients look without any variable, and so also under `sudo`.
-const STEP_SOCKET: &str = "/var/run/docker.sock";
+pub(crate) const STEP_SOCKET: &str = "/var/run/docker.sock";
 
 /// How often the daemon's log is passed on.
 const LOOK: Timespec = Timespec { tv_sec: 0, tv_nsec: 250_000_000 };

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::path::Path;
 use std::time::Duration;
 
 use longshore_supervisor::calls::{Cause, Failure};
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::docker::STEP_SOCKET;
 use crate::{clock, sys};
 
 /// How long to wait for all processes to stop. A process that is writing to a slow disk stops only when the write
@@ -93,6 +95,22 @@ pub(super) fn signal(first: u32, number: u8) -> Result<(), Failure> {
         send(pid, signal);
     }
     Ok(())
+}
+
+/// Sends TERM to the container's own processes. A step's Docker Engine shares the process table, but is spared, so that
+/// the step's signal handlers can still use it.
+pub(crate) fn terminate_own() {
+    if !Path::new(STEP_SOCKET).exists() {
+        sys::signal_all(libc::SIGTERM);
+        return;
+    }
+    let cgroup = |pid: u32| fs::read(format!("/proc/{pid}/cgroup")).ok();
+    let own = cgroup(1);
+    // Make the list first, so that what a handler starts is not signalled.
+    let chosen: Vec<u32> = pids().filter(|pid| cgroup(*pid) == own).collect();
+    for pid in chosen {
+        send(pid, Signal::TERM);
+    }
 }
 
 /// Kills a process and its descendants. They are stopped first, because the child of a killed process could no longer
