@@ -70,6 +70,8 @@ pub struct Record {
     pub retention_ms: Option<Millis>,
     /// Whether the most recent pause kept only the sandbox's files.
     pub lost_processes: bool,
+    /// Whether the programs of a new sandbox are still being started, so that no client has its id yet.
+    pub is_starting: bool,
     /// Whether the sandbox is running, paused or ended.
     pub state: SandboxState,
 }
@@ -337,6 +339,8 @@ struct RecordJson {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     retention_ms: Option<Millis>,
     lost_processes: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_starting: bool,
     state: StateJson,
 }
 
@@ -373,6 +377,7 @@ impl From<RecordJson> for Record {
             on_timeout: record.on_timeout,
             retention_ms: record.retention_ms,
             lost_processes: record.lost_processes,
+            is_starting: record.is_starting,
             state,
         }
     }
@@ -402,6 +407,7 @@ impl From<Record> for RecordJson {
             on_timeout: record.on_timeout,
             retention_ms: record.retention_ms,
             lost_processes: record.lost_processes,
+            is_starting: record.is_starting,
             until_ms,
             state,
         }

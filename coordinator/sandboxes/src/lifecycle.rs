@@ -203,6 +203,7 @@ mod tests {
             on_timeout: OnTimeout::Pause,
             retention_ms: None,
             lost_processes: false,
+            is_starting: false,
             state,
         }
     }

@@ -2,11 +2,10 @@
 //! the side effects. Callers wrap these futures in [`finish`](crate::Finish::finish).
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use longshore_core::journal::Millis;
 use longshore_documents::random;
-use longshore_documents::sandboxes::{Ending, OnTimeout, Phase, Place, Record, SandboxState, StartCommand};
+use longshore_documents::sandboxes::{Ending, OnTimeout, Phase, Place, Record, SandboxState};
 use longshore_driver::request::Request;
 use longshore_pipeline::TIMEOUT_MS_MAX;
 use longshore_protocol::RunId;
@@ -18,33 +17,23 @@ use longshore_service::audit::Audited;
 use longshore_service::caller::Caller;
 use longshore_service::policy::by_step;
 use longshore_storage::store::documents::DocumentChanges;
-use longshore_supervisor::calls::{Call, Cause, FileAction, Place as FilePlace, Settings, Start};
-use longshore_supervisor::wire::Status;
+use longshore_supervisor::calls::{Call, Cause, FileAction, Place as FilePlace, Settings};
 use longshore_wire::audit::Action;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
-use crate::call::{AWAY_MAX, CallError};
+use crate::call::CallError;
 use crate::launch::Launch;
 use crate::lifecycle::{self, Event};
 use crate::patience::Patience;
 use crate::requests::{Resumption, Wanted};
 use crate::snapshots::check_storable;
-use crate::startup::STARTUP_MS_MAX;
+use crate::startup::SHELL;
 use crate::templates::{Source, Template};
 use crate::unwanted::unwanted;
 use crate::{Sandbox, SandboxError, Sandboxes};
 
-/// The shell with which clients start every command.
-const SHELL: &str = "/bin/bash";
-
 /// The maximum combined size of a sandbox's metadata and variables, which the leader keeps in memory.
 const TEXT_BYTES_MAX: usize = 256 * 1024;
-
-/// How long a template's background command may take to become ready, and the pause between two checks.
-const READY_MAX: Duration = Duration::from_secs(50);
-const READY_PAUSE: Duration = Duration::from_millis(100);
-
-const READY_TOOLS: &str = include_str!("scripts/ready-tools.sh");
 
 /// A callback that builds a sandbox's record, given the place where its container has started.
 type RecordAt<'a> = dyn Fn(Place) -> Result<Record, SandboxError> + Sync + 'a;
@@ -135,6 +124,7 @@ impl Sandboxes {
                 on_timeout,
                 retention_ms,
                 lost_processes: false,
+                is_starting: template.service.is_some() || !launch.container.equipment.startups.is_empty(),
                 state: lifecycle::first_state(place, timeout_ms, wall_ms()),
             })
         };
@@ -245,39 +235,6 @@ impl Sandboxes {
         };
         self.cancel_or_log(run).await;
         Err(error)
-    }
-
-    async fn start_service(
-        self: &Arc<Self>,
-        sandbox: &Arc<Sandbox>,
-        abandoned: impl Future<Output = ()>,
-    ) -> Result<(), SandboxError> {
-        let record = sandbox.record();
-        if !record.container.equipment.startups.is_empty() {
-            // The sandbox's own time begins when it is ready.
-            self.set_timeout(sandbox, STARTUP_MS_MAX + AWAY_MAX.as_secs() * 1000).await?;
-            let started = tokio::select! {
-                biased;
-                started = Box::pin(self.start_programs(sandbox)) => started,
-                () = abandoned => Err(SandboxError::Abandoned),
-            };
-            started.and(self.set_timeout(sandbox, record.timeout_ms).await)?;
-        }
-        let Some(StartCommand { start, ready }) = record.service.clone() else { return Ok(()) };
-        let give_up = Instant::now() + READY_MAX;
-        self.start(Arc::clone(sandbox).into(), script(&start, None)).await?;
-        let Some(ready) = ready else { return Ok(()) };
-        let check = format!("{READY_TOOLS}{ready}");
-        while Instant::now() < give_up {
-            let left = u64::try_from(give_up.duration_since(Instant::now()).as_millis()).ok();
-            if self.start(Arc::clone(sandbox).into(), script(&check, left)).await?.finish().await?.0.status
-                == Status::Code(0)
-            {
-                return Ok(());
-            }
-            sleep(READY_PAUSE).await;
-        }
-        Err(SandboxError::Invalid(format!("the template's `{ready}` did not pass within {} s", READY_MAX.as_secs())))
     }
 
     /// Makes a running sandbox time out `timeout_ms` from now.
@@ -469,10 +426,6 @@ pub(crate) fn live(record: &Record) -> Call {
     let pauses = record.on_timeout != OnTimeout::End;
     let processors = record.container.processors().and_then(|count| count.try_into().ok());
     Call::Live { for_ms, pauses, settings: Settings { processors, ..record.settings.clone() } }
-}
-
-fn script(text: &str, timeout_ms: Option<u64>) -> Start {
-    Start { argv: [SHELL, "-l", "-c", text].map(str::to_owned).into(), timeout_ms, ..Start::default() }
 }
 
 fn check_timeout(timeout_ms: Millis) -> Result<(), SandboxError> {

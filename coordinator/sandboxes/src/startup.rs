@@ -1,20 +1,33 @@
-//! Starts the programs of a sandbox's containers, in the order and with the health checks of `docker compose up --wait`.
+//! Starts the programs of a sandbox's containers, in the order and with the health checks of `docker compose up --wait`,
+//! and then its template's start command.
 
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
+use longshore_documents::sandboxes::{Record, StartCommand};
 use longshore_pipeline::compose::{Condition, Startup};
 use longshore_protocol::process::watch;
+use longshore_storage::store::documents::DocumentChanges;
 use longshore_supervisor::calls::{Cause, Health, Program, Size, Start};
 use longshore_supervisor::wire::Status;
 use tokio::time::{Instant, sleep};
 
+use crate::call::AWAY_MAX;
 use crate::{Sandbox, SandboxError, Sandboxes, Target};
 
 /// How long all services together may take to become ready.
-pub(crate) const STARTUP_MS_MAX: u64 = 30 * 60 * 1000;
+const STARTUP_MS_MAX: u64 = 30 * 60 * 1000;
+
+/// The shell with which clients start every command.
+pub(crate) const SHELL: &str = "/bin/bash";
+
+/// How long a template's background command may take to become ready, and the pause between two checks.
+const READY_MAX: Duration = Duration::from_secs(50);
+const READY_PAUSE: Duration = Duration::from_millis(100);
+
+const READY_TOOLS: &str = include_str!("scripts/ready-tools.sh");
 
 /// The tag by which clients find a container's own program among its processes.
 const TAG: &str = "entrypoint";
@@ -34,8 +47,57 @@ const TERMINAL: Size = Size { rows: 24, columns: 80 };
 type Reached = watch::Sender<Vec<(usize, Condition)>>;
 
 impl Sandboxes {
+    /// Starts everything that runs in the background of a new container.
+    pub(crate) async fn start_service(
+        self: &Arc<Self>,
+        sandbox: &Arc<Sandbox>,
+        abandoned: impl Future<Output = ()>,
+    ) -> Result<(), SandboxError> {
+        let record = sandbox.record();
+        if !record.container.equipment.startups.is_empty() {
+            // The sandbox's own time begins when it is ready.
+            self.set_timeout(sandbox, STARTUP_MS_MAX + AWAY_MAX.as_secs() * 1000).await?;
+            let started = tokio::select! {
+                biased;
+                started = Box::pin(self.start_programs(sandbox)) => started,
+                () = abandoned => Err(SandboxError::Abandoned),
+            };
+            started.and(self.set_timeout(sandbox, record.timeout_ms).await)?;
+        }
+        if let Some(command) = record.service.clone() {
+            self.run_start_command(sandbox, command).await?;
+        }
+        if record.is_starting {
+            let _turn = sandbox.turn.lock().await;
+            let ready = Record { is_starting: false, ..Record::clone(&sandbox.record()) };
+            self.update(sandbox, ready, DocumentChanges::new()).await?;
+        }
+        Ok(())
+    }
+
+    async fn run_start_command(
+        self: &Arc<Self>,
+        sandbox: &Arc<Sandbox>,
+        StartCommand { start, ready }: StartCommand,
+    ) -> Result<(), SandboxError> {
+        let give_up = Instant::now() + READY_MAX;
+        self.start(Arc::clone(sandbox).into(), script(&start, None)).await?;
+        let Some(ready) = ready else { return Ok(()) };
+        let check = format!("{READY_TOOLS}{ready}");
+        while Instant::now() < give_up {
+            let left = u64::try_from(give_up.duration_since(Instant::now()).as_millis()).ok();
+            if self.start(Arc::clone(sandbox).into(), script(&check, left)).await?.finish().await?.0.status
+                == Status::Code(0)
+            {
+                return Ok(());
+            }
+            sleep(READY_PAUSE).await;
+        }
+        Err(SandboxError::Invalid(format!("the template's `{ready}` did not pass within {} s", READY_MAX.as_secs())))
+    }
+
     /// Returns when all programs have been started and are healthy. They go on without a reader of their output.
-    pub(crate) async fn start_programs(self: &Arc<Self>, sandbox: &Arc<Sandbox>) -> Result<(), SandboxError> {
+    async fn start_programs(self: &Arc<Self>, sandbox: &Arc<Sandbox>) -> Result<(), SandboxError> {
         let record = sandbox.record();
         let equipment = &record.container.equipment;
         let reached = Reached::default();
@@ -147,6 +209,10 @@ impl Sandboxes {
             }
         }
     }
+}
+
+fn script(text: &str, timeout_ms: Option<u64>) -> Start {
+    Start { argv: [SHELL, "-l", "-c", text].map(str::to_owned).into(), timeout_ms, ..Start::default() }
 }
 
 async fn until(reached: &Reached, wanted: &[(usize, Condition)]) {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use longshore_documents::sandboxes::{Ending, Phase, Record, SandboxState, read_pages, stored};
+use longshore_documents::sandboxes::{Ending, Phase, Record, SandboxRecords, SandboxState, read_pages, stored};
 use longshore_driver::leadership::{Term, while_leading};
 use longshore_driver::request::Request;
 use longshore_protocol::process::wall_ms;
@@ -49,7 +49,10 @@ impl Sandboxes {
     /// Loads the sandbox records, and cancels the sandbox runs that have no record. The previous leader left those runs
     /// behind: they are containers that it started in advance, or sandboxes that it was creating or ending.
     async fn take_over(self: &Arc<Self>, term: &Term) -> Result<(), SandboxError> {
-        let records = stored(&*self.service.store).await?;
+        let mut records = stored(&*self.service.store).await?;
+        for half_started in records.extract_if(.., |record| record.is_starting).collect::<Vec<_>>() {
+            self.service.save(SandboxRecords::delete(&half_started.id)).await?;
+        }
         let mut unnamed = self.open_runs().await?;
         for place in records.iter().filter_map(Record::place) {
             unnamed.remove(&place.claim.run);
