@@ -59,7 +59,7 @@ services:
     user: "1000:5"
     volumes: ["data:/other"]
     working_dir: /new/place
-    tmpfs: /scratch:size=1m
+    tmpfs: ["/scratch:size=1m", "/programs:exec"]
     networks: {front: {aliases: [alias]}, back: }
   entry:
     <<: *common
@@ -77,6 +77,7 @@ exec 2>/dev/null
 cat /tmp/started; id; pwd; umask; export | grep ' T_'; echo "$T_LINES" $HOME $USER
 grep . /data/* /conf/* /etc/single.conf; stat -c '%n %u %a' /data /conf . /scratch; touch /conf/x || echo read-only
 df /dev/shm /scratch | awk '{ print $2 }'; ulimit -n | grep -x 777
+grep -E ' /(scratch|programs) .*noexec' /proc/mounts | cut -d' ' -f2
 for name in main words alias entry extra; do timeout 2 nc $name 1 2>&1 | grep -q refused && echo reaches $name; done
 true
 """

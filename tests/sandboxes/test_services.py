@@ -2,9 +2,10 @@
 
 import json
 import signal
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from conftest import BASE, containers, out
+from conftest import BASE, api, containers, out
 from e2b import Sandbox, SandboxException
 from harness import ADMIN, BUSYBOX, ROOT, docker, until
 from test_network import HOST, LOOK_UP, allow
@@ -157,11 +158,33 @@ def test_what_cannot_be_served_is_refused_by_name(fleet):
         ({"deploy": {"replicas": 2}}, "`replicas: 2`"),
         ({"volumes": ["/etc:/host"]}, "outside the project"),
         ({"env_file": "../outside.env"}, "outside the project"),
+        ({"volumes": [{"type": "bind", "source": "x", "target": "/x", "bind": {"create_host_path": False}}]}, "`./x`"),
         ({"depends_on": ["main"]}, "circle"),
         ({"user": "${UNSET_USER:?set it}"}, "UNSET_USER has no value"),
     ]:
         refusal = fleet.refused("sandbox", "create", *compose(fleet, main=IDLE | keys), token=ADMIN)
         assert message in refusal and "compose.yaml:1:" in refusal, refusal
+
+
+def test_a_needed_file_is_not_left_out_silently(new_fleet):
+    fleet = new_fleet()
+    flags = compose(fleet, main=IDLE | {"volumes": ["./data/in:/in"]})
+    for ignored, needed in [("data/", "./data/in"), (".env", ".env")]:
+        fleet.write("project", {".longshoreignore": ignored, "data/in/file": "", ".env": ""})
+        assert f"leaves out `{needed}`" in fleet.refused("sandbox", "create", *flags, token=ADMIN)
+
+
+def test_the_next_leader_ends_a_sandbox_whose_services_were_starting(new_fleet):
+    fleet = new_fleet().start_worker()
+    services = {"db": IDLE | {"healthcheck": {"test": "false", "retries": 100}}}
+    with ThreadPoolExecutor() as pool:
+        pool.submit(api, "POST", "/sandboxes", json={"longshore": {"services": services}})
+        until("the sandbox has a record", lambda: api("GET", "/sandboxes").json())
+        fleet.leader.kill()
+    fleet.leader.wait()
+    fleet.start_coordinator()
+    nothing_is_left(fleet.last_container())
+    assert api("GET", "/sandboxes").json() == []
 
 
 def test_the_policy_applies(new_fleet):

@@ -41,21 +41,39 @@ impl IgnoreRules {
 
     /// Adds the rules of a directory. They hold for everything below it.
     pub(super) fn enter(&mut self, base: &Directory, dir: &DirEntry) -> Result<(), IgnoreFileError> {
-        let path = dir.path().join(IGNORE_FILE);
-        // Most directories have no such file, and reading it would first resolve each component of its path. If the
-        // directory itself is inaccessible, the walk reports that next.
-        if path.symlink_metadata().is_err() {
-            return Ok(());
-        }
-        let bytes = match base.read_patterns(&path) {
-            Ok(bytes) => bytes,
-            // The name belongs to a dangling link or to a directory.
-            Err(error) if matches!(error.kind(), NotFound | NotADirectory | IsADirectory) => return Ok(()),
-            Err(error) => return Err(IgnoreFileError { path, reason: error.to_string() }),
-        };
-        let rules = parse(dir.path(), bytes).map_err(|reason| IgnoreFileError { path, reason })?;
-        self.rules.push((dir.depth(), rules));
+        self.rules.extend(read(base, dir.path())?.map(|rules| (dir.depth(), rules)));
         Ok(())
+    }
+}
+
+/// Fails if a path that must be packed with `base` is ignored. The path need not exist.
+pub fn check_not_ignored(base: &Directory, needed: &str) -> Result<(), IgnoreFileError> {
+    let path: PathBuf = base.path().join(needed).components().collect();
+    for dir in path.ancestors().skip(1).take_while(|dir| dir.starts_with(base.path())) {
+        let Some(rules) = read(base, dir)? else { continue };
+        let found = rules.matched_path_or_any_parents(path.strip_prefix(dir).unwrap_or(&path), !path.is_file());
+        if found.is_ignore() {
+            let reason = format!("it leaves out `{needed}`, which the compose file needs");
+            return Err(IgnoreFileError { path: dir.join(IGNORE_FILE), reason });
+        } else if found.is_whitelist() {
+            break;
+        }
+    }
+    Ok(())
+}
+
+fn read(base: &Directory, dir: &Path) -> Result<Option<Gitignore>, IgnoreFileError> {
+    let path = dir.join(IGNORE_FILE);
+    // Most directories have no such file, and reading it would first resolve each component of its path. If the
+    // directory itself is inaccessible, the walk reports that next.
+    if path.symlink_metadata().is_err() {
+        return Ok(None);
+    }
+    match base.read_patterns(&path) {
+        Ok(bytes) => parse(dir, bytes).map(Some).map_err(|reason| IgnoreFileError { path, reason }),
+        // The name belongs to a dangling link or to a directory.
+        Err(error) if matches!(error.kind(), NotFound | NotADirectory | IsADirectory) => Ok(None),
+        Err(error) => Err(IgnoreFileError { path, reason: error.to_string() }),
     }
 }
 

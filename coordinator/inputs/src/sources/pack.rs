@@ -21,7 +21,7 @@ use walkdir::{DirEntry, WalkDir};
 use super::directory::{Directory, ENTRY_COST};
 use super::docker_ignore::{DockerIgnore, Verdict};
 use super::error::{SourceError, in_scratch};
-use super::ignore_file::IgnoreRules;
+use super::ignore_file::{IgnoreRules, check_not_ignored};
 use super::tar_file::{BUFFER_BYTES, FileError, TarFile};
 
 /// How often a large file is read if it shrinks during the read. A file that shrinks every time is being rewritten
@@ -103,6 +103,7 @@ pub(super) fn pack_some<'d>(base: &'d Directory, dir: &'d Path, filter: Filter<'
 /// Packs a directory's content, or a file alone under its own name. In the second case that name is returned too. As
 /// for a bind mount, a missing path is an empty directory.
 pub fn pack_path(base: &Directory, path: &str) -> Result<(Packed, Option<String>), SourceError> {
+    check_not_ignored(base, path)?;
     let path = base.path().join(path);
     let Ok(real) = base.follow(&path) else {
         // A link that leads out of the project must not pass for an empty directory.

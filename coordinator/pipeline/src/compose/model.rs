@@ -34,11 +34,11 @@ pub struct Compose {
 /// One service of a compose file.
 #[derive(Debug, Default)]
 pub struct ComposeService {
-    /// Its image and limits. `sudo` is set unless the file forbids it.
+    /// The image and limits. `sudo` is set unless the file forbids it.
     pub service: Service,
-    /// Its addresses, names and volumes.
+    /// The addresses, names and volumes.
     pub member: Member,
-    /// What runs in it.
+    /// What runs in the container.
     pub startup: Startup,
 }
 
@@ -64,11 +64,11 @@ pub struct Startup {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Condition {
-    /// Its program has been started.
+    /// The other service's program has been started.
     Started,
-    /// Its health check has passed.
+    /// The other service's health check has passed.
     Healthy,
-    /// Its program has exited with 0.
+    /// The other service's program has exited with 0.
     Completed,
 }
 

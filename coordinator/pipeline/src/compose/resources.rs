@@ -75,9 +75,14 @@ fn gpus(entry: &Entry) -> Read<u32> {
 fn tmpfs(node: &Node, mount: &str, shape: &mut Shape) -> Read<()> {
     let (path, options) = mount.split_once(':').unwrap_or((mount, ""));
     let mut size = TMPFS_BYTES;
-    for option in options.split(',').filter(|it| !["", "rw", "exec", "nosuid", "nodev", "mode=1777"].contains(it)) {
+    for option in
+        options.split(',').filter(|it| !["", "rw", "exec", "noexec", "nosuid", "nodev", "mode=1777"].contains(it))
+    {
         let unserved = || wrong(node, format!("a sandbox cannot serve `{option}` of `tmpfs`"));
         size = bytes(node, option.strip_prefix("size=").ok_or_else(unserved)?)?;
+    }
+    if options.rsplit(',').find(|it| it.ends_with("exec")) != Some("exec") {
+        shape.noexec.push(path.to_owned());
     }
     shape.tmpfs.insert(path.to_owned(), size);
     Ok(())

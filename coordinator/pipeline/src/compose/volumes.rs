@@ -22,6 +22,7 @@ struct Written {
     target: String,
     is_bind: bool,
     is_read_only: bool,
+    must_exist: bool,
     tmpfs_bytes: Option<u64>,
 }
 
@@ -38,11 +39,15 @@ impl Volumes {
         let mut new = if node.is_map() { long(node) } else { short(node) }?;
         limits::mount_point("the mount", &new.target).and(limits::count("volumes", self.0.len() + 1)).map_err(here)?;
         if let Some(size) = new.tmpfs_bytes {
+            shape.noexec.push(new.target.clone());
             shape.tmpfs.insert(new.target, size);
             return Ok(None);
         }
         if new.is_bind {
             new.source = project.path(&new.source).map_err(here)?;
+            if new.must_exist && (project.read)(&new.source) == Ok(None) {
+                return Err(here(format!("the project has no `{}`", new.source)));
+            }
             if let Some(other) = self.0.iter().find(|other| other.overlaps(&new) || new.overlaps(other)) {
                 let both = format!("`{}` and `{}`", other.source, new.source);
                 return Err(here(format!("a sandbox cannot serve `volumes` with {both}, unless both are read-only")));
@@ -101,7 +106,7 @@ fn short(node: &Node) -> Read<Written> {
         target: target.to_owned(),
         is_bind: source.starts_with(['.', '/', '~']),
         is_read_only: options.split(',').any(|it| it == "ro"),
-        tmpfs_bytes: None,
+        ..Written::default()
     })
 }
 
@@ -117,7 +122,8 @@ fn long(node: &Node) -> Read<Written> {
             ("type", "volume") | ("consistency", _) => {}
             ("bind" | "tmpfs" | "volume", _) => each_key(&entry.node, |option| match &*option.key {
                 "size" => bytes(&option.node, option.node.text()).map(|size| mount.tmpfs_bytes = Some(size)),
-                "create_host_path" | "selinux" => Ok(()),
+                "create_host_path" => flag(&option.node).map(|creates| mount.must_exist = !creates),
+                "selinux" => Ok(()),
                 _ => Err(refuse(option)),
             })?,
             _ => return Err(refuse(entry)),

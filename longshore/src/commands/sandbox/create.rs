@@ -5,7 +5,7 @@ use std::path::Path;
 
 use longshore_client::Client;
 use longshore_client::sandboxes::Sandbox;
-use longshore_inputs::sources::{Directory, pack_path};
+use longshore_inputs::sources::{Directory, SourceError, check_not_ignored, pack_path};
 use longshore_protocol::features::CacheDir;
 use longshore_protocol::process::blocking;
 use longshore_wire::sandboxes::Extras;
@@ -33,7 +33,11 @@ pub(super) async fn create(client: &Client, new: NewSandbox) -> Result<Sandbox, 
     if let Some(file) = new.compose.as_ref().or(new.dockerfile.as_ref()) {
         let (project, name) = locate(file, new.project.as_deref())?;
         if new.compose.is_some() {
-            extras.variables = mentioned_variables(&project, &name);
+            let env_file = Path::new(&name).with_file_name(".env").display().to_string();
+            if project.has(&env_file) {
+                check_not_ignored(&project, &env_file).map_err(SourceError::from)?;
+            }
+            extras.variables = mentioned_variables(&project, [&name, &env_file]);
             extras.compose = Some(name);
         } else {
             extras.dockerfile = Some(name);
@@ -79,10 +83,9 @@ fn locate(file: &Path, project: Option<&Path>) -> Result<(Directory, String), Fa
 }
 
 /// `docker compose` sees the whole environment. Only what the file or its `.env` mentions is sent to the coordinator.
-fn mentioned_variables(project: &Directory, file: &str) -> BTreeMap<String, String> {
-    let beside = Path::new(file).with_file_name(".env").display().to_string();
+fn mentioned_variables(project: &Directory, files: [&str; 2]) -> BTreeMap<String, String> {
     // The coordinator reports a file that cannot be read.
-    let text = [file, &beside].map(|path| project.text(path).unwrap_or_default()).join("\n");
+    let text = files.map(|path| project.text(path).unwrap_or_default()).join("\n");
     let words: HashSet<_> = text.split(|it: char| !it.is_ascii_alphanumeric() && it != '_').collect();
     let all = std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
     all.filter(|(name, _)| words.contains(name.as_str())).collect()

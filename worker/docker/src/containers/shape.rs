@@ -28,8 +28,11 @@ pub(crate) fn with_shape(host: HostConfig, shape: &Shape, tenant: &str) -> HostC
         volume_options: Some(MountVolumeOptions { no_copy: Some(true), ..Default::default() }),
         ..Default::default()
     });
-    // Mount each tmpfs with `exec`. The Engine's default is `noexec`, but builds run what they write.
-    let tmpfs = shape.tmpfs.iter().map(|(path, bytes)| (path.clone(), format!("exec,mode=1777,size={bytes}")));
+    let tmpfs = shape.tmpfs.iter().map(|(path, bytes)| {
+        // The Engine's default is `noexec`, but builds run what they write.
+        let exec = if shape.noexec.contains(path) { "noexec" } else { "exec" };
+        (path.clone(), format!("{exec},mode=1777,size={bytes}"))
+    });
     let ulimits = shape.ulimits.iter().map(|(name, limit)| ResourcesUlimits {
         name: Some(name.clone()),
         soft: Some(*limit),
