@@ -33,7 +33,8 @@ install_longshore() {
 ended_cleanly() {
     local left
     grep . "$1"
-    fails grep -E '(WARN|ERROR) |warning:' "$1"
+    # Under emulation, any statement can take a second.
+    fails grep -P '(WARN|ERROR) (?!sqlx::query: slow statement)|warning:' "$1"
     left=$(docker ps --all --quiet)
     [ -z "$left" ]
 }

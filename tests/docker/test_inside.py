@@ -122,7 +122,7 @@ def test_a_cancel_ends_the_containers(user, dind):
 
 def test_a_trap_can_still_use_the_engine(run):
     script = """
-        docker run --detach --name kept --init box sleep 600
+        docker run --detach --name kept box sleep 600
         trap 'docker exec kept /busybox echo trapped $((6 * 7))' TERM
         sleep 600 & wait
     """
