@@ -188,6 +188,8 @@ impl Target {
         let query = request.uri().query().map(|query| format!("?{query}"));
         let uri = match (self.is_tunnel, &via) {
             (true, _) => host.to_owned(),
+            // The target `*` would become a part of the host's name.
+            (false, _) if !path.starts_with('/') => return Err(unreadable()),
             (false, Some(_)) => format!("http://{host}{path}{}", query.unwrap_or_default()),
             (false, None) => format!("{path}{}", query.unwrap_or_default()),
         };
