@@ -98,6 +98,8 @@ simulated_sources() {
     echo 'protocol::process: no other tasks, clocks or ids'
 }
 
+mypy() { "$cache/sandboxes-inspect/bin/mypy" --strict --cache-dir "$cache/sandboxes-inspect/mypy-cache" "$@"; }
+
 set -x
 cargo fmt --all --check
 cargo clippy --workspace --all-targets --locked -- -D warnings
@@ -107,7 +109,8 @@ shellcheck -x -a scripts/*.sh .ci/run ./*/tests/*/make.sh tests/web/*/record.sh 
 biome ci --error-on-warnings
 ruff check --quiet
 ruff format --check --quiet
-(cd integrations/inspect && "$cache/sandboxes-inspect/bin/mypy" --cache-dir "$cache/sandboxes-inspect/mypy-cache" longshore_inspect)
+mypy integrations/inspect/longshore_inspect
+mypy --ignore-missing-imports templates/code-interpreter/*.py
 cargo deny --color never check --hide-inclusion-graph bans licenses sources
 { set +x; } 2>/dev/null
 simulated_sources

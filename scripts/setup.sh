@@ -455,6 +455,7 @@ case ${1:-} in
     harnesses)
         install_harbor
         install_javascript_sdk
+        install_python_packages sandboxes interpreter
         install_python_packages sandboxes inspect
         "$cache/sandboxes-inspect/bin/pip" install --quiet --disable-pip-version-check --no-deps --force-reinstall \
             "$root/integrations/inspect"
@@ -470,6 +471,7 @@ case ${1:-} in
         unpack_programs sid "$cache/docker-sid" docker.io docker-cli containerd
         install_docker_plugins
         install_python_packages docker clients
+        install_python_packages docker harnesses
         ;;
     tls-clients)
         # shellcheck disable=SC2046

@@ -31,6 +31,7 @@ done
 if [ "${1:-}" = harnesses ]; then
     export HARBOR=$cache/sandboxes-harbor/bin/harbor NODE_PATH=$cache/sandboxes-javascript/node_modules
     pytest_of sandboxes-inspect tests/sandboxes/with_*.py --asyncio-mode auto "${@:2}"
+    [ $# -gt 1 ] || pytest_of sandboxes-interpreter tests/sandboxes/interpreter.py
 else
     pytest_of sandboxes tests/sandboxes "$@"
     [ $# -gt 0 ] || pytest_of sandboxes-oldest tests/sandboxes/test_{life,commands,files,templates}.py
