@@ -109,7 +109,9 @@ shellcheck -x -a scripts/*.sh .ci/run ./*/tests/*/make.sh tests/web/*/record.sh 
 biome ci --error-on-warnings
 ruff check --quiet
 ruff format --check --quiet
-mypy integrations/inspect/longshore_inspect
+# Installing Harbor takes minutes and a newer Python, so mypy only reads its sources.
+MYPYPATH=$cache/harbor-sources mypy --python-version 3.12 --native-parser --follow-imports silent \
+    integrations/python/longshore integrations/inspect/longshore_inspect
 mypy --ignore-missing-imports templates/code-interpreter/*.py
 cargo deny --color never check --hide-inclusion-graph bans licenses sources
 { set +x; } 2>/dev/null

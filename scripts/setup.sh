@@ -16,7 +16,8 @@
 #   setup.sh sandboxes
 #                    what demo needs, what the image `base` is made of, and the Python packages of tests/sandboxes
 #   setup.sh harnesses
-#                    Inspect with our provider, Harbor, and E2B's SDK for JavaScript. Needs Node 20, and Python 3.12 or micromamba
+#                    Inspect and Harbor with our providers, inspect-evals, Docker of Debian sid, E2B's code interpreter,
+#                    and E2B's SDK for JavaScript. Needs Node 20, and Python 3.12 or micromamba
 #   setup.sh forge   what demo needs, postgres, Chromium, Gitea, what GitHub has published, and the Python packages of
 #                    tests/forge. Needs gitea in the PATH, or micromamba
 #   setup.sh scores  what demo needs, git, and the Python packages of tests/scores
@@ -37,7 +38,7 @@
 #   setup.sh package cargo-deb
 #   setup.sh packages
 #                    cargo-deb, what demo needs, and systemd-analyze
-#   setup.sh lint    rustfmt, clippy, shellcheck, cargo-deny, Biome, Ruff, and mypy with what our provider imports
+#   setup.sh lint    rustfmt, clippy, shellcheck, cargo-deny, Biome, Ruff, and mypy with what our providers import
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
 . "$(dirname "$0")/lib/common.sh"
@@ -246,6 +247,11 @@ install_cargo_deb() {
 # the C library.
 install_docker_plugins() { unpack_programs sid "$cache/docker-plugins" docker-compose docker-buildx; }
 
+install_docker_of_sid() {
+    unpack_programs sid "$cache/docker-sid" docker.io docker-cli containerd
+    install_docker_plugins
+}
+
 install_rust_components() {
     local component
     for component in rustfmt clippy; do
@@ -392,6 +398,23 @@ install_python_packages() {
     cp "$wanted" "$venv/wanted"
 }
 
+# install_python_sources VARIANT: unpacks packages of tests/sandboxes that are only read, without their dependencies.
+install_python_sources() {
+    local dir=$cache/$1-sources wanted=$root/tests/sandboxes/requirements-$1.txt
+    if cmp -s "$wanted" "$dir/wanted"; then return; fi
+    say "unpacking the packages of $wanted from PyPI into $dir"
+    rm -rf "$dir"
+    "$cache/sandboxes-inspect/bin/pip" install --quiet --disable-pip-version-check --no-compile --no-deps \
+        --only-binary :all: --ignore-requires-python --target "$dir" --requirement "$wanted"
+    cp "$wanted" "$dir/wanted"
+}
+
+# install_integration PACKAGE VARIANT: installs integrations/PACKAGE into an environment of tests/sandboxes.
+install_integration() {
+    "$cache/sandboxes-$2/bin/pip" install --quiet --disable-pip-version-check --no-deps --force-reinstall \
+        "$root/integrations/$1"
+}
+
 # Harbor needs a newer Python than Debian 12 has.
 install_harbor() {
     local python
@@ -457,8 +480,10 @@ case ${1:-} in
         install_javascript_sdk
         install_python_packages sandboxes interpreter
         install_python_packages sandboxes inspect
-        "$cache/sandboxes-inspect/bin/pip" install --quiet --disable-pip-version-check --no-deps --force-reinstall \
-            "$root/integrations/inspect"
+        install_python_sources evals
+        install_integration inspect inspect
+        install_integration python harbor
+        install_docker_of_sid
         ;;
     cluster)
         install_kubernetes
@@ -468,10 +493,10 @@ case ${1:-} in
         install_python_packages charts
         ;;
     docker-clients)
-        unpack_programs sid "$cache/docker-sid" docker.io docker-cli containerd
-        install_docker_plugins
+        install_docker_of_sid
         install_python_packages docker clients
         install_python_packages docker harnesses
+        install_python_packages docker rex
         ;;
     tls-clients)
         # shellcheck disable=SC2046
@@ -492,6 +517,7 @@ case ${1:-} in
         install_cargo_deny
         install_web_linters
         install_python_packages sandboxes inspect
+        install_python_sources harbor
         ;;
     *) usage ;;
 esac

@@ -3,7 +3,7 @@
 # repeats the tests with the oldest supported SDK. Arguments go to pytest. If there are any, the oldest SDK is skipped.
 #
 #   test-sandboxes.sh short       the tests that CI runs
-#   test-sandboxes.sh harnesses   instead: Inspect with our provider, Harbor, and the SDK for JavaScript
+#   test-sandboxes.sh harnesses   instead: Inspect, Harbor, the SDK for JavaScript, and the code interpreter
 #
 # Everything runs in a new network namespace: the SDK reaches only its loopback.
 set -euo pipefail
@@ -24,12 +24,15 @@ fi
 shift
 ip link set lo up
 export DO_NOT_TRACK=1 OTEL_SDK_DISABLED=true
+# Harbor's Docker mode, with which our provider is compared, needs compose, buildx and a recent Engine.
+if [ "${1:-}" = harnesses ]; then export PATH=$cache/docker-sid:$cache/docker-plugins:$PATH; fi
 start_services sandboxes rabbitmq,docker-1,docker-2
 for engine in "$LONGSHORE_TEST_DOCKER_1" "$LONGSHORE_TEST_DOCKER_2"; do
     DOCKER_HOST=$engine "$root/scripts/base-image.sh" sandbox longshore-test/sandbox:latest
 done
 if [ "${1:-}" = harnesses ]; then
     export HARBOR=$cache/sandboxes-harbor/bin/harbor NODE_PATH=$cache/sandboxes-javascript/node_modules
+    export INSPECT_EVALS=$cache/evals-sources/inspect_evals
     pytest_of sandboxes-inspect tests/sandboxes/with_*.py --asyncio-mode auto "${@:2}"
     [ $# -gt 1 ] || pytest_of sandboxes-interpreter tests/sandboxes/interpreter.py
 else

@@ -1,6 +1,5 @@
-"""The sandbox `longshore` for Inspect."""
+"""The earlier name of `longshore.inspect`."""
 
-from .config import LongshoreConfig
-from .environment import LongshoreEnvironment
+from longshore.inspect import LongshoreConfig, LongshoreEnvironment
 
 __all__ = ["LongshoreConfig", "LongshoreEnvironment"]

@@ -1,0 +1,5 @@
+"""The provider for Harbor: `harbor run --env longshore.harbor:LongshoreEnvironment`."""
+
+from .environment import LongshoreEnvironment, RuntimeRequestError
+
+__all__ = ["LongshoreEnvironment", "RuntimeRequestError"]
