@@ -31,6 +31,9 @@ for engine in "$LONGSHORE_TEST_DOCKER_1" "$LONGSHORE_TEST_DOCKER_2"; do
     DOCKER_HOST=$engine "$root/scripts/base-image.sh" sandbox longshore-test/sandbox:latest
 done
 if [ "${1:-}" = harnesses ]; then
+    # A host builds a Dockerfile only on the base that the run has pinned, so both need the very same image.
+    docker --host "$LONGSHORE_TEST_DOCKER_1" save longshore-test/sandbox:latest |
+        docker --host "$LONGSHORE_TEST_DOCKER_2" load --quiet
     export HARBOR=$cache/sandboxes-harbor/bin/harbor NODE_PATH=$cache/sandboxes-javascript/node_modules
     export INSPECT_EVALS=$cache/evals-sources/inspect_evals
     pytest_of sandboxes-inspect tests/sandboxes/with_*.py --asyncio-mode auto "${@:2}"
