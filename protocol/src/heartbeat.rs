@@ -10,7 +10,7 @@ use crate::capabilities::Capabilities;
 use crate::capacity::Capacity;
 use crate::event::AttemptRecord;
 use crate::ids::{AttemptId, EngineId, Epoch, Incarnation, PoolName, WorkerId};
-use crate::pull::PullPolicy;
+use crate::pull::{ImageKey, PullPolicy};
 use crate::secret::PublicKey;
 use crate::snapshot::SnapshotId;
 
@@ -106,7 +106,13 @@ pub struct Heartbeat {
     /// Attempts whose secrets the worker lacks. The coordinator sends or resends the secrets (P29).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub needs_secrets: Vec<AttemptId>,
+    /// The images that the worker has pulled, built or found on its Engine. At most [`IMAGES_MAX`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub images: Vec<ImageKey>,
 }
+
+/// The maximum number of images that a heartbeat lists. Each entry has 11 bytes.
+pub const IMAGES_MAX: usize = 4_000;
 
 /// The maximum number of snapshots that a heartbeat lists. Each entry has about 100 bytes, so this keeps a heartbeat
 /// below 256 KiB.

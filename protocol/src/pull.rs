@@ -75,3 +75,18 @@ pub fn split_registry(reference: &str) -> (&str, &str) {
         _ => (DEFAULT_REGISTRY, reference),
     }
 }
+
+/// A short name for an image reference. All spellings of a reference have the same key. Keys only guide placement, so
+/// a collision does no harm.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+pub struct ImageKey(u32);
+
+impl ImageKey {
+    /// The key of a reference.
+    pub fn of(reference: &str) -> Self {
+        let (registry, path) = split_registry(reference);
+        let path = path.trim_start_matches("library/").trim_end_matches(":latest");
+        let [a, b, c, d, ..] = *blake3::hash(format!("{registry}/{path}").as_bytes()).as_bytes();
+        Self(u32::from_le_bytes([a, b, c, d]))
+    }
+}

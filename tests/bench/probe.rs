@@ -123,6 +123,7 @@ impl Probe {
         let heartbeat = Heartbeat {
             key: None,
             needs_room: Vec::new(),
+            images: Vec::new(),
             needs_secrets: Vec::new(),
             pull: None,
             disk_full: false,

@@ -83,8 +83,12 @@ impl HostLimits {
     }
 
     /// Fills in the limits that a step and its services have not set, and adds the headroom. Call this only once.
+    /// A sandbox without a memory limit has asked for the maximum.
     pub(crate) fn fill(&self, step: &mut StepSpec) {
         let asked = Size::of(step);
+        if step.features.sandbox.is_some() {
+            step.resources.memory_bytes = step.resources.memory_bytes.or(self.max.resources.memory_bytes);
+        }
         let filled = |mut limits: Limits| {
             limits.resources.memory_bytes = limits.resources.memory_bytes.map(|bytes| self.with_headroom(bytes));
             limits.or(self.default).or(self.max)

@@ -24,6 +24,8 @@ pub(crate) const QUEUE_TO_START_SECONDS: &str = "longshore_worker_queue_to_start
 pub(crate) const FENCED: &str = "longshore_worker_fenced_total";
 pub(crate) const OUTPUT_BYTES: &str = "longshore_worker_output_bytes_total";
 pub(crate) const IMAGE_PULLS: &str = "longshore_worker_image_pulls_total";
+pub(crate) const IMAGE_DOWNLOADS: &str = "longshore_worker_image_downloads_total";
+pub(crate) const IMAGE_SECONDS: &str = "longshore_worker_image_wait_seconds";
 pub(crate) const SPOOL_BYTES: &str = "longshore_worker_spool_bytes";
 pub(crate) const CLAIMS: &str = "longshore_worker_claims_total";
 pub(crate) const HEARTBEATS_DROPPED: &str = "longshore_worker_heartbeats_dropped_total";
@@ -155,6 +157,18 @@ pub const METRICS: &[MetricDoc] = &[
         kind: MetricKind::Counter,
         help: "Bytes of output read from commands.",
         labels: &[("stream", &["stdout", "stderr"])],
+    },
+    MetricDoc {
+        name: IMAGE_DOWNLOADS,
+        kind: MetricKind::Counter,
+        help: "Images that this worker has pulled from a registry.",
+        labels: &[],
+    },
+    MetricDoc {
+        name: IMAGE_SECONDS,
+        kind: MetricKind::Histogram,
+        help: "Time to find an image on the host or to pull it.",
+        labels: &[],
     },
     MetricDoc {
         name: IMAGE_PULLS,

@@ -43,7 +43,7 @@ const SUBMIT_BACKOFF_MAX: Duration = Duration::from_secs(3);
 /// Sends requests to a coordinator, or to the store of a past run.
 #[derive(Clone, Debug)]
 pub struct Client {
-    transport: Transport,
+    pub(crate) transport: Transport,
 }
 
 /// Selects lines from a run's logs.

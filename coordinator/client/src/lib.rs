@@ -6,6 +6,7 @@
 //! for whoever follows a run.
 
 mod api;
+mod calls;
 mod debug;
 mod error;
 pub mod events;

@@ -10,7 +10,7 @@ use futures_util::stream::BoxStream;
 use jiff::Timestamp;
 use longshore_protocol::debug::{Data, DebugInput, DebugOutput, Terminal, TerminalSize};
 use longshore_protocol::http::percent_encoded;
-use longshore_wire::transport::{E2B_API_PATH, E2B_SANDBOX_PATH};
+use longshore_wire::transport::{E2B_API_PATH, E2B_SANDBOX_PATH, IDEMPOTENCY_KEY};
 use reqwest::Method;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue};
 use serde::{Deserialize, Serialize};
@@ -70,8 +70,22 @@ pub struct Exec {
 
 impl Client {
     /// Creates a sandbox. `wanted` is the request body that E2B's API defines.
-    pub async fn create_sandbox(&self, wanted: &Value) -> Result<Sandbox, ClientError> {
-        read(self.send(post(format!("{E2B_API_PATH}/sandboxes"), wanted)).await?).await
+    /// A repeated request with the same `key` gets the same sandbox.
+    pub async fn create_sandbox(&self, wanted: &Value, key: Option<u64>) -> Result<Sandbox, ClientError> {
+        let request = post(format!("{E2B_API_PATH}/sandboxes"), wanted);
+        let request = key.into_iter().fold(request, |request, key| request.header(IDEMPOTENCY_KEY, key.into()));
+        read(self.send(request).await?).await
+    }
+
+    /// Makes a sandbox run for at least this long from now, even if it is paused.
+    pub async fn resume_sandbox(&self, id: &str, seconds: u64) -> Result<Sandbox, ClientError> {
+        let request = post(format!("{E2B_API_PATH}/sandboxes/{id}/connect"), &json!({ "timeout": seconds }));
+        read(self.send(request).await?).await
+    }
+
+    /// Pauses a sandbox.
+    pub async fn pause_sandbox(&self, id: &str) -> Result<(), ClientError> {
+        self.send(post(format!("{E2B_API_PATH}/sandboxes/{id}/pause"), &json!({}))).await.map(drop)
     }
 
     /// Uploads the tar of a project under `name`, unless the coordinator has it.
@@ -101,10 +115,9 @@ impl Client {
 
     /// Returns a sandbox with its access token. A paused sandbox is resumed with a timeout of one hour.
     pub async fn open_sandbox(&self, id: &str) -> Result<Sandbox, ClientError> {
-        let path = format!("{E2B_API_PATH}/sandboxes/{id}");
-        match self.get::<Sandbox>(path.clone()).await? {
+        match self.get::<Sandbox>(format!("{E2B_API_PATH}/sandboxes/{id}")).await? {
             sandbox if sandbox.state == "running" => Ok(sandbox),
-            _ => read(self.send(post(path + "/connect", &json!({ "timeout": 3600 }))).await?).await,
+            _ => self.resume_sandbox(id, 3600).await,
         }
     }
 
@@ -218,6 +231,15 @@ impl Sandbox {
     }
 }
 
+/// The field `network` of a request for a sandbox, for `none`, `internet` or a list of hosts.
+pub fn network(words: &[String]) -> Value {
+    match words {
+        [word] if word == "internet" => json!({}),
+        [word] if word == "none" => json!({ "denyOut": ["0.0.0.0/0"] }),
+        hosts => json!({ "denyOut": ["0.0.0.0/0"], "allowOut": hosts }),
+    }
+}
+
 fn start(exec: &Exec) -> Request {
     let envs: Value = exec.terminal.iter().map(|terminal| ("TERM", terminal.name.as_str())).collect();
     let process = json!({ "cmd": exec.argv.first(), "args": exec.argv.get(1..), "cwd": exec.workdir, "envs": envs });
@@ -275,7 +297,7 @@ fn files(path: &str) -> String {
     format!("{E2B_SANDBOX_PATH}/files?path={}", percent_encoded(path))
 }
 
-fn post(path: String, body: &Value) -> Request {
+pub(crate) fn post(path: String, body: &Value) -> Request {
     Request::new(Method::POST, path).payload(Payload::Json(body.to_string().into()))
 }
 

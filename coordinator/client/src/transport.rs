@@ -11,7 +11,7 @@ use longshore_protocol::http::{first_cause, is_loopback};
 use longshore_protocol::secret::SecretValue;
 use longshore_wire::transport::answer_timeout;
 use reqwest::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
-use reqwest::{Body, Method, StatusCode, Url};
+use reqwest::{Body, Method, StatusCode, Upgraded, Url};
 use tokio::fs::File;
 use tokio_util::io::ReaderStream;
 use tower::util::BoxCloneSyncService;
@@ -159,8 +159,31 @@ impl Transport {
     /// Sends a request. Returns the response whatever its status.
     pub(crate) async fn send(&self, request: Request) -> Result<Response, TransportError> {
         match &self.0 {
-            Destination::Http { client, base, token } => send_http(client, base, token.as_ref(), request).await,
+            Destination::Http { client, base, token } => {
+                send_http(client, base, token.as_ref(), request).await.map(Response::from)
+            }
             Destination::InProcess(service) => Ok(send_in_process(service.clone(), request).await),
+        }
+    }
+
+    /// Sends a request that asks for another protocol. Returns the response instead if the server does not switch.
+    pub(crate) async fn upgrade(&self, request: Request) -> Result<Result<Upgraded, Response>, TransportError> {
+        let Destination::Http { client, base, token } = &self.0 else { return self.send(request).await.map(Err) };
+        let response = send_http(client, base, token.as_ref(), request).await?;
+        if response.status() != StatusCode::SWITCHING_PROTOCOLS {
+            return Ok(Err(response.into()));
+        }
+        let broken = |error| TransportError::Unreachable { url: base.to_string(), reason: first_cause(&error) };
+        response.upgrade().await.map(Ok).map_err(broken)
+    }
+}
+
+impl From<reqwest::Response> for Response {
+    fn from(response: reqwest::Response) -> Self {
+        Self {
+            status: response.status(),
+            content_type: content_type(response.headers()),
+            body: response.bytes_stream().map(|piece| piece.map_err(|error| first_cause(&error))).boxed(),
         }
     }
 }
@@ -200,7 +223,7 @@ async fn send_http(
     base: &Url,
     token: Option<&HeaderValue>,
     request: Request,
-) -> Result<Response, TransportError> {
+) -> Result<reqwest::Response, TransportError> {
     let unreachable = |reason: String| TransportError::Unreachable { url: base.to_string(), reason };
     let url = format!("{}{}", base.as_str().trim_end_matches('/'), request.path);
     let mut builder = client.request(request.method, url);
@@ -228,11 +251,7 @@ async fn send_http(
         let sent = tokio::time::timeout(limit, builder.send()).await;
         sent.map_err(|_| unreachable(format!("no response within {} s", limit.as_secs())))?
     };
-    let response = response.map_err(|error| unreachable(first_cause(&error)))?;
-    let status = response.status();
-    let content_type = content_type(response.headers());
-    let body = response.bytes_stream().map(|piece| piece.map_err(|error| first_cause(&error))).boxed();
-    Ok(Response { status, content_type, body })
+    response.map_err(|error| unreachable(first_cause(&error)))
 }
 
 async fn send_in_process(service: ApiService, request: Request) -> Response {

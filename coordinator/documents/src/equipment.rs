@@ -15,6 +15,8 @@ pub struct Equipment {
     pub shape: Shape,
     /// Whether the main container goes without `sudo`, even where the policy allows that.
     pub forbids_sudo: bool,
+    /// Whether the main container's memory is only reserved, and its limit is the pool's maximum.
+    pub grows: bool,
     /// The main container's limit on processes.
     pub pids: Option<u32>,
     /// How the main container's image is built.
@@ -36,6 +38,11 @@ impl Equipment {
     /// Whether a snapshot of the main container has all of the sandbox's files.
     pub fn fits_a_snapshot(&self) -> bool {
         self.services.is_empty() && self.members.iter().all(|member| member.mounts.is_empty())
+    }
+
+    /// Whether anything might have to be started in the containers.
+    pub fn may_have_programs(&self) -> bool {
+        self.startups.iter().any(|it| it.program.entrypoint != Some(Vec::new()) || it.program.command.is_some())
     }
 
     /// Whether the compose file denies every container the network.

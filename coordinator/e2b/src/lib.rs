@@ -6,6 +6,7 @@
 //! | `sandboxes`, `templates`, `key` | serve E2B's API, whose requests carry an API key |
 //! | `dispatch`, `inside` | route the requests that go into one sandbox, which carry its access token |
 //! | `process`, `filesystem`, `rpc` | serve the RPCs for processes and directories |
+//! | `calls` | passes on the calls of `longshore docker`, which E2B's protocol cannot express |
 //! | `files`, `gzip` | upload and download files |
 //! | `ports`, `domain` | proxy requests to a server in a sandbox, and give its port a host name |
 //! | `settings`, `network` | parse the settings that a client asks for |
@@ -13,6 +14,7 @@
 //! | `link` | accepts the connection through which the leader reaches a worker's sandboxes |
 //! | `error` | turns errors into the responses that the SDKs expect |
 
+mod calls;
 mod dispatch;
 mod domain;
 mod error;
@@ -65,6 +67,8 @@ fn api(sandboxes: Arc<Sandboxes>) -> Router {
         .route("/sandboxes/{id}/metrics", get(sandboxes::metrics))
         .route("/sandboxes/{id}/fork", post(sandboxes::fork))
         .route("/sandboxes/{id}/snapshots", post(templates::snapshot))
+        .route("/sandboxes/{id}/calls", post(calls::call))
+        .route("/sandboxes/{id}/program", get(calls::program))
         .route("/snapshots", get(templates::list_snapshots))
         .route("/v3/templates", post(templates::announce))
         .route("/templates/aliases/{name}", get(templates::alias))

@@ -147,7 +147,7 @@ fn events(following: Following, memory_bytes: u64) -> impl Stream<Item = Result<
             ),
             Ok(Output::Ended(ended)) => {
                 let cause = ended.out_of_memory.then(|| memory_note(ended, memory_bytes));
-                (cause.as_deref().map(note).into_iter().chain([Ok(end(ended.status, cause.clone()))]).collect(), false)
+                (cause.as_deref().map(note).into_iter().chain([Ok(end(ended, cause.clone()))]).collect(), false)
             }
             Err(error) => (vec![Err(error.into())], false),
         };
@@ -166,11 +166,16 @@ fn memory_note(ended: Ended, asked_bytes: u64) -> String {
 }
 
 /// The event for the end of a process. A process that a signal killed gets the exit code that a shell would report.
-fn end(status: Status, cause: Option<String>) -> Value {
+fn end(Ended { status, host_lacked_memory, .. }: Ended, cause: Option<String>) -> Value {
     let text = match status {
         Status::Code(code) => format!("exit status {code}"),
         Status::Signal(signal) => format!("signal: {signal}"),
     };
     let error = cause.or_else(|| (status != Status::Code(0)).then(|| text.clone()));
-    json!({ "end": { "exitCode": status.code(), "exited": matches!(status, Status::Code(_)), "status": text, "error": error } })
+    let exited = matches!(status, Status::Code(_));
+    let mut end = json!({ "exitCode": status.code(), "exited": exited, "status": text, "error": error });
+    if host_lacked_memory {
+        end["hostOutOfMemory"] = true.into();
+    }
+    json!({ "end": end })
 }

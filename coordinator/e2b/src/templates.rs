@@ -111,8 +111,12 @@ pub(crate) async fn announce(
         names.insert(0, name.clone());
     }
     let tags: Vec<String> = names.iter().map(|it| it.tag.clone()).collect();
-    let order =
-        BuildOrder { names, memory_bytes: named.memory_mb.map(|mb| u64::from(mb) << 20), cpus: named.cpu_count };
+    let order = BuildOrder {
+        replaces: None,
+        names,
+        memory_bytes: named.memory_mb.map(|mb| u64::from(mb) << 20),
+        cpus: named.cpu_count,
+    };
     let build = sandboxes.announce_build(by.own_tenant()?, order).await?;
     let name = name.name;
     let answer = json!({ "templateID": name, "buildID": build, "public": false, "names": [name], "aliases": [name], "tags": tags });

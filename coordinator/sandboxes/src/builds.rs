@@ -6,6 +6,7 @@ use longshore_core::view::{RunOutcome, StepView};
 use longshore_documents::random;
 use longshore_documents::sandboxes::{Container, StartCommand, read_pages};
 use longshore_pipeline::{Blob, PlannedStep};
+use longshore_protocol::features::Sandbox;
 use longshore_protocol::process::wall_ms;
 use longshore_protocol::{Outcome, RunId};
 use longshore_service::ServiceError;
@@ -26,9 +27,6 @@ use crate::table::id_part;
 use crate::templates::{Source, Template, TemplateName, is_base, not_found};
 use crate::{SandboxError, Sandboxes, expansion};
 
-/// The label that marks a run as a template build. Its value is the template's name.
-const LABEL: &str = "longshore.template";
-
 /// How long a build and its uploaded files are remembered. A blob that no run uses is also kept for a day.
 const KEEP_MS: Millis = 24 * 60 * 60 * 1000;
 
@@ -47,6 +45,9 @@ pub struct BuildOrder {
     pub memory_bytes: Option<u64>,
     /// The CPU limit of the template's sandboxes. `None` means no limit.
     pub cpus: Option<f64>,
+    /// If set, only those names are stored that still mean this earlier build.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<RunId>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -218,6 +219,7 @@ impl Sandboxes {
         let expansion = script.map(|_| RunId::new());
         build.open = Some(Started { recipe, settings, service, expansion });
         self.service.save(document(&build)).await?;
+        self.open_builds.lock().insert(run);
         self.submit_steps(by, expansion.unwrap_or(run), &build.order, steps).await
     }
 
@@ -229,7 +231,7 @@ impl Sandboxes {
         steps: Vec<PlannedStep>,
     ) -> Result<(), SandboxError> {
         let name = order.names.first().map(ToString::to_string).unwrap_or_default();
-        self.submit(by, run, pipeline("template", LABEL, &name, steps)).await.map(drop)
+        self.submit(by, run, pipeline("template", Sandbox::TEMPLATE_LABEL, &name, steps)).await.map(drop)
     }
 
     /// Checks the preliminary run that expands the recipe's variables. If that run has passed, submits the run that
@@ -293,10 +295,22 @@ impl Sandboxes {
 
     /// Stores the templates of builds that have passed while no client was polling them.
     pub(crate) async fn finish_builds(&self) -> Result<(), SandboxError> {
-        let all = read_pages::<Builds>(&*self.service.store, "", |build| Builds::id(build.run)).await?;
-        for build in all.into_iter().filter(|build| build.open.is_some()) {
-            self.advance_build(build).await?;
+        let open = self.open_builds.lock().clone();
+        for run in open {
+            let is_open = match self.service.store.get::<Builds>(run).await? {
+                Some(build) => matches!(self.advance_build(build).await?, BuildState::Waiting | BuildState::Building),
+                None => false,
+            };
+            if !is_open {
+                self.open_builds.lock().remove(&run);
+            }
         }
+        Ok(())
+    }
+
+    pub(crate) async fn load_open_builds(&self) -> Result<(), SandboxError> {
+        let all = read_pages::<Builds>(&*self.service.store, "", |build| Builds::id(build.run)).await?;
+        self.open_builds.lock().extend(all.iter().filter(|build| build.open.is_some()).map(|build| build.run));
         Ok(())
     }
 
@@ -336,7 +350,13 @@ impl Sandboxes {
                 }
                 let (image, files) =
                     self.files_of_step(&Caller::acting_for(&build.tenant), build.run, LAST_STEP.into()).await?;
-                let BuildOrder { names, memory_bytes, cpus } = build.order.clone();
+                let BuildOrder { mut names, memory_bytes, cpus, replaces } = build.order.clone();
+                if let Some((lost, first)) = replaces.zip(names.first()) {
+                    names = self.names_of_build(&build.tenant, &first.name, lost).await?;
+                }
+                if names.is_empty() {
+                    return Ok(self.service.save(document(&build)).await.map(|()| BuildState::Ready)?);
+                }
                 let container = Container {
                     image,
                     files: Some(files),

@@ -175,7 +175,7 @@ impl Sandboxes {
     }
 
     /// What the image of a container runs.
-    pub(crate) async fn program_of(&self, target: &Target) -> Result<Program, SandboxError> {
+    pub async fn program_of(&self, target: &Target) -> Result<Program, SandboxError> {
         let record = target.record();
         let place = record.place().ok_or_else(|| SandboxError::unusable(&record))?;
         match self
@@ -310,6 +310,7 @@ fn may_repeat(call: &Call) -> bool {
         call,
         Call::Input { .. }
             | Call::Signal(..)
+            | Call::SignalAlone { .. }
             | Call::TakeChanges(_)
             | Call::AddWatcher(_)
             | Call::RemoveWatcher(_)

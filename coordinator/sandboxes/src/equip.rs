@@ -48,7 +48,8 @@ impl Sandboxes {
         let container = &mut template.container;
         container.memory_bytes = extras.memory_bytes.unwrap_or(container.memory_bytes);
         container.cpus = extras.cpus.or(container.cpus);
-        let Equipment { pool, shape, services, .. } = &mut *container.equipment;
+        let Equipment { pool, shape, services, grows, .. } = &mut *container.equipment;
+        *grows |= extras.grows;
         *pool = extras.pool.clone().or(pool.take());
         shape.shm_bytes = extras.shm_bytes.or(shape.shm_bytes);
         shape.gpus = extras.gpus.unwrap_or(shape.gpus);
@@ -87,7 +88,7 @@ impl Sandboxes {
 }
 
 fn has_own_image(extras: &Extras) -> bool {
-    extras.compose.is_some() || extras.dockerfile.is_some()
+    extras.compose.is_some() || extras.dockerfile.is_some() || extras.services.contains_key(MAIN)
 }
 
 fn check(by: &Caller, extras: &Extras, template: &Template) -> Result<(), SandboxError> {
@@ -103,7 +104,7 @@ fn check(by: &Caller, extras: &Extras, template: &Template) -> Result<(), Sandbo
             "`compose` excludes `dockerfile`, `services` and `entrypoint`",
         ),
         (extras.compose.is_none() && extras.main.is_some(), "`main` needs `compose`"),
-        (extras.services.contains_key(MAIN), "`main` is the name of the sandbox itself"),
+        (extras.services.contains_key(MAIN) && extras.dockerfile.is_some(), "a service `main` excludes `dockerfile`"),
         (
             adds_programs && !template.container.equipment.members.is_empty(),
             "this template's `services` and `entrypoint` cannot be changed",
@@ -155,9 +156,9 @@ fn as_compose(extras: &Extras) -> Value {
     if !extras.entrypoint {
         main["entrypoint"] = json!([]);
     }
-    let mut all = json!({ "services": extras.services });
-    all["services"][MAIN] = main;
-    all
+    let mut services = extras.services.clone();
+    services.entry(MAIN.to_owned()).or_insert(main);
+    json!({ "services": services })
 }
 
 /// Packs the build contexts as for a pipeline's `step`, and the sources of bind mounts.

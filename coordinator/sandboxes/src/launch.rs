@@ -21,7 +21,7 @@ use longshore_storage::store::runs::{RunFilter, RunPhase};
 use longshore_wire::runs::SANDBOX_LABEL;
 use tokio::time::timeout;
 
-use crate::{Sandbox, SandboxError, Sandboxes};
+use crate::{SandboxError, Sandboxes};
 
 /// The name of every sandbox's run.
 const NAME: &str = "sandbox";
@@ -66,7 +66,8 @@ impl Sandboxes {
 
     pub(crate) async fn pipeline_of(&self, launch: &Launch, priority: i32) -> Result<Pipeline, SandboxError> {
         let Container { image, files, memory_bytes, cpus, equipment } = launch.container.clone();
-        let Equipment { pool, shape, forbids_sudo, pids, mut build, mut services, members, startups: _ } = *equipment;
+        let Equipment { pool, shape, forbids_sudo, grows, pids, mut build, mut services, members, startups: _ } =
+            *equipment;
         // A snapshot has the built image's files, and must not depend on the build's context being kept.
         let image = build.take_if(|_| files.is_some()).map_or(image, |build| build.reference(&launch.tenant));
         let mut step = self.step("sandbox", Parent::Image(image), Command::Argv(vec!["sandbox".to_owned()]));
@@ -78,7 +79,7 @@ impl Sandboxes {
         }
         step.priority = priority;
         step.queue_timeout_ms = Some(QUEUE_MS_MAX);
-        step.spec.resources = Resources { memory_bytes: Some(memory_bytes), cpus, pids };
+        step.spec.resources = Resources { memory_bytes: (!grows).then_some(memory_bytes), cpus, pids };
         step.spec.features = Features {
             sandbox: Some(Box::new(sandbox)),
             egress: launch.egress.clone(),
@@ -149,14 +150,11 @@ impl Sandboxes {
     }
 
     /// Why the sandbox's run ended. `None` while the run is still open.
-    pub(crate) async fn ending(&self, sandbox: &Sandbox, run: RunId) -> Result<Option<Ending>, SandboxError> {
-        let saved = self.service.live.as_ref().ok_or(ServiceError::ReadOnly)?.feed.subscribe(run);
+    pub(crate) async fn ending(&self, run: RunId) -> Result<Option<Ending>, SandboxError> {
         let Some(state) = self.service.store.run(run).await? else {
             return Ok(Some(Ending::Lost("its run is no longer known".to_owned())));
         };
-        let ending = state.view.steps.first().and_then(|step| step.outcome.as_ref()).map(ending_of);
-        *sandbox.watched.lock() = ending.is_none().then_some((run, saved));
-        Ok(ending)
+        Ok(state.view.steps.first().and_then(|step| step.outcome.as_ref()).map(ending_of))
     }
 
     async fn wait_for<T>(&self, run: RunId, find: impl Fn(&StepView) -> Option<T>) -> Result<T, SandboxError> {

@@ -31,7 +31,7 @@
 //! | `equip`, `startup`, `target` | give a sandbox what steps have; start its services; address one of them |
 //! | `snapshots`, `unwanted` | snapshot and fork a sandbox; list the snapshots to delete |
 //! | `commands`, `files`, `listeners` | run and follow processes; read and write files; check a port |
-//! | `builds`, `recipe`, `templates` | build templates as cached steps; resolve a template's name |
+//! | `builds`, `rebuilds`, `recipe`, `templates` | build templates as cached steps; resolve a template's name |
 //! | `expansion`, `build_steps`, `default_user` | turn a recipe into the steps of a build |
 //! | `upkeep` | handles timeouts, and notices sandboxes that have ended |
 //! | `launch`, `spares`, `room`, `patience` | start a sandbox's run, on demand or in advance, and find memory for it |
@@ -56,6 +56,7 @@ mod links;
 mod listeners;
 mod operations;
 mod patience;
+mod rebuilds;
 mod recipe;
 mod requests;
 mod room;
@@ -68,8 +69,10 @@ mod templates;
 mod unwanted;
 mod upkeep;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use longshore_protocol::RunId;
 use longshore_service::Service;
 use tokio::sync::Mutex;
 
@@ -97,6 +100,10 @@ pub struct Sandboxes {
     table: Table,
     links: Links,
     spares: Spares,
+    /// The builds that have started, and have neither failed nor stored their template.
+    open_builds: parking_lot::Mutex<BTreeSet<RunId>>,
+    /// For a build whose files are lost: the build that replaces it.
+    rebuilds: Mutex<BTreeMap<RunId, RunId>>,
     /// Held while the tags of a template change.
     naming: Mutex<()>,
     /// Held while a paused sandbox's files are saved to a snapshot, so that its container's memory can be freed.
@@ -112,6 +119,8 @@ impl Sandboxes {
             table: Table::default(),
             links: Links::default(),
             spares: Spares::default(),
+            open_builds: parking_lot::Mutex::default(),
+            rebuilds: Mutex::default(),
             naming: Mutex::default(),
             making_room: Mutex::default(),
         }

@@ -124,6 +124,18 @@ pub(crate) fn next(record: &Record, event: Event, now: Millis) -> Result<Record,
     Ok(next)
 }
 
+/// The earliest time at which something can be [due], or at which the record is forgotten.
+pub(crate) fn next_deadline(record: &Record) -> Millis {
+    match record.state {
+        Running { times_out_at_ms, .. } => times_out_at_ms,
+        Stopped { paused_at_ms, .. } if record.container.equipment.fits_a_snapshot() => {
+            paused_at_ms + record.paused_ms_max().min(STOPPED_MS_MAX)
+        }
+        Stopped { paused_at_ms, .. } | Stored { paused_at_ms, .. } => paused_at_ms + record.paused_ms_max(),
+        Ended { ended_at_ms, .. } => record.forgotten_at_ms().unwrap_or(ended_at_ms),
+    }
+}
+
 /// Returns the action, if any, that a sandbox needs because one of its deadlines has passed by `now`.
 pub(crate) fn due(record: &Record, now: Millis) -> Option<Due> {
     match record.state {

@@ -28,7 +28,7 @@ use crate::patience::Patience;
 use crate::requests::{Resumption, Wanted};
 use crate::snapshots::check_storable;
 use crate::startup::SHELL;
-use crate::templates::{Source, Template};
+use crate::templates::Template;
 use crate::unwanted::unwanted;
 use crate::{Sandbox, SandboxError, Sandboxes};
 
@@ -60,16 +60,17 @@ impl Sandboxes {
         }
         // A spare would hold GPUs, locks and the memory of services that nobody may ask for.
         let takes_spares = template.container.equipment.is_empty();
-        let created = self.create_from(by, name, &template, wanted, takes_spares).await;
+        let created = self.create_from(by, name, &template, wanted.clone(), takes_spares).await;
         if let (Ok(sandbox), Some(name)) = (&created, saved_name)
             && let Err(error) = self.save_template(&sandbox.record(), template.named(name)).await
         {
             return self.end(sandbox, Ending::Killed).await.and(Err(error));
         }
-        if let (Err(SandboxError::FilesLost(_)), Source::Build(..)) = (&created, &template.source) {
-            // The template's files are lost, so delete the template. Clients rebuild a template only if it does not
-            // exist.
-            self.remove_template(&template).await?;
+        if matches!(created, Err(SandboxError::FilesLost(_)))
+            && Box::pin(self.rebuild(&template, &wanted.patience)).await?
+        {
+            let (rebuilt, _) = Box::pin(self.equipped(by, &template.name.to_string(), &extras)).await?;
+            return Box::pin(self.create_from(by, name, &rebuilt, wanted, takes_spares)).await;
         }
         created
     }
@@ -124,7 +125,7 @@ impl Sandboxes {
                 on_timeout,
                 retention_ms,
                 lost_processes: false,
-                is_starting: template.service.is_some() || !launch.container.equipment.startups.is_empty(),
+                is_starting: template.service.is_some() || launch.container.equipment.may_have_programs(),
                 state: lifecycle::first_state(place, timeout_ms, wall_ms()),
             })
         };
@@ -142,6 +143,7 @@ impl Sandboxes {
         };
         let place = record.place().cloned();
         let sandbox = self.or_cancel(place, self.insert(record).await).await?;
+        self.attend_in_background(&sandbox);
         if takes_spares && !patience.has_left() {
             self.restock(&launch);
         }

@@ -72,6 +72,7 @@ impl Sandboxes {
         let live = self.service.command(|reply| Request::LiveStep { run, execution: step.execution, reply }).await?;
         Ok(live.and_then(|live| match live.waits {
             Some(WaitsFor::Room { .. }) => Some(Waits::Anywhere),
+            Some(WaitsFor::Image { .. }) => None,
             _ if step.attempts.last().is_none_or(|attempt| attempt.worker.is_none()) => Some(Waits::Unclaimed),
             _ => step.attempts.last()?.worker.clone().filter(|_| live.needs_room).map(Waits::At),
         }))
@@ -81,6 +82,9 @@ impl Sandboxes {
     /// leave `bytes` free. Prefers the sandbox with the fewest failed evictions, and then the one that has been paused
     /// longest.
     fn gives_way(&self, waits: &Waits, bytes: u64) -> Option<Arc<Sandbox>> {
+        if self.table.counts.paused.load(Ordering::Relaxed) == 0 {
+            return None;
+        }
         let mut hosts = self.service.workers();
         hosts.retain(|host| !host.draining && self.links.has(&host.worker));
         let mut room: BTreeMap<_, _> =

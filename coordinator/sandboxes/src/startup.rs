@@ -10,7 +10,7 @@ use longshore_documents::sandboxes::{Record, StartCommand};
 use longshore_pipeline::compose::{Condition, Startup};
 use longshore_protocol::process::watch;
 use longshore_storage::store::documents::DocumentChanges;
-use longshore_supervisor::calls::{Cause, Health, Program, Size, Start};
+use longshore_supervisor::calls::{Cause, Health, Size, Start};
 use longshore_supervisor::wire::Status;
 use tokio::time::{Instant, sleep};
 
@@ -54,7 +54,7 @@ impl Sandboxes {
         abandoned: impl Future<Output = ()>,
     ) -> Result<(), SandboxError> {
         let record = sandbox.record();
-        if !record.container.equipment.startups.is_empty() {
+        if record.container.equipment.may_have_programs() {
             // The sandbox's own time begins when it is ready.
             self.set_timeout(sandbox, STARTUP_MS_MAX + AWAY_MAX.as_secs() * 1000).await?;
             let started = tokio::select! {
@@ -137,7 +137,7 @@ impl Sandboxes {
         let reach = |condition| reached.send_modify(|all| all.push((position, condition)));
         let is_awaited = |condition| all.iter().any(|other| other.depends_on.contains(&(position, condition)));
         let of_image = self.program_of(&target).await?;
-        let argv = argv_of(&startup.program, &of_image);
+        let argv = startup.program.argv(&of_image);
         let health = health_of(&startup.program.health, &of_image.health)
             .filter(|_| !argv.is_empty() && !is_awaited(Condition::Completed));
         if health.is_none() && is_awaited(Condition::Healthy) {
@@ -217,17 +217,6 @@ fn script(text: &str, timeout_ms: Option<u64>) -> Start {
 
 async fn until(reached: &Reached, wanted: &[(usize, Condition)]) {
     drop(reached.subscribe().wait_for(|reached| wanted.iter().all(|it| reached.contains(it))).await);
-}
-
-/// A service with its own entrypoint does not get the image's command.
-fn argv_of(own: &Program, image: &Program) -> Vec<String> {
-    let entrypoint = own.entrypoint.as_ref().or(image.entrypoint.as_ref()).filter(|words| *words != &[""]);
-    let command = own
-        .command
-        .as_ref()
-        .filter(|it| !it.is_empty())
-        .or(image.command.as_ref().filter(|_| own.entrypoint.is_none()));
-    entrypoint.into_iter().chain(command).flatten().cloned().collect()
 }
 
 /// Fills in all fields. In the result, `test` is a program with its arguments.

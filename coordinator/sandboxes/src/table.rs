@@ -8,7 +8,6 @@ use std::time::Duration;
 use longshore_documents::sandboxes::{Phase, Record, SandboxRecords};
 use longshore_driver::clock_jumps::ClockReading;
 use longshore_driver::leadership::Term;
-use longshore_protocol::RunId;
 use longshore_protocol::process::{wall_ms, watch};
 use longshore_service::ServiceError;
 use longshore_storage::store::documents::{Collection as _, DocumentChanges};
@@ -27,6 +26,16 @@ pub(crate) struct Table {
     /// This coordinator's current term as the leader. It is set only after the sandbox records have been loaded into
     /// `all`.
     term: watch::Sender<Option<Term>>,
+    pub(crate) counts: Counts,
+    /// Signals each jump of the wall clock.
+    pub(crate) clock_jumps: watch::Sender<()>,
+}
+
+/// The number of sandboxes in each phase.
+#[derive(Default)]
+pub(crate) struct Counts {
+    pub(crate) running: AtomicU32,
+    pub(crate) paused: AtomicU32,
 }
 
 /// The leader's handle to one sandbox. It is valid only for the term of leadership in which it was created.
@@ -37,9 +46,6 @@ pub struct Sandbox {
     term: Term,
     /// Held while the record changes and the supervisor is told about the change.
     pub(crate) turn: tokio::sync::Mutex<()>,
-    /// The id of the sandbox's run, and a receiver that signals changes to that run. It is set if the run had not ended
-    /// at the last check.
-    pub(crate) watched: Mutex<Option<(RunId, watch::Receiver<()>)>>,
     /// How many attempts to evict this paused sandbox from memory have failed. Sandboxes with fewer failures are
     /// evicted first.
     pub(crate) failed_stores: AtomicU32,
@@ -48,19 +54,13 @@ pub struct Sandbox {
 impl Sandbox {
     fn new(record: Record, term: Term) -> Arc<Self> {
         let record = watch::Sender::new((Arc::new(record), ClockReading::now()));
-        Arc::new(Self {
-            record,
-            term,
-            turn: tokio::sync::Mutex::default(),
-            watched: Mutex::default(),
-            failed_stores: AtomicU32::new(0),
-        })
+        Arc::new(Self { record, term, turn: tokio::sync::Mutex::default(), failed_stores: AtomicU32::new(0) })
     }
 
-    /// Whether the sandbox's run may have ended since the last check. This does not read the store.
-    pub(crate) fn has_news(&self) -> bool {
-        let Some(run) = self.record().place().map(|place| place.claim.run) else { return false };
-        !matches!(&*self.watched.lock(), Some((its, saved)) if *its == run && matches!(saved.has_changed(), Ok(false)))
+    /// Returns when the record changes after this call.
+    pub(crate) fn changed(&self) -> impl Future<Output = ()> + use<> {
+        let mut record = self.record.subscribe();
+        async move { _ = record.changed().await }
     }
 
     /// The term of leadership in which the record was loaded. All changes to the sandbox must run within this term.
@@ -101,10 +101,12 @@ impl Sandbox {
 
 impl Table {
     /// Fills the table when this node becomes the leader.
-    pub(crate) fn load(&self, term: Term, records: Vec<Record>) {
+    pub(crate) fn load(&self, term: Term, records: Vec<Record>) -> Vec<Arc<Sandbox>> {
         let entry = |record: Record| (record.id.clone(), Sandbox::new(record, term.clone()));
         *self.all.lock() = records.into_iter().map(entry).collect();
+        let loaded = self.all();
         self.term.send_replace(Some(term));
+        loaded
     }
 
     /// Empties the table when this node stops being the leader.
@@ -197,7 +199,6 @@ impl Sandboxes {
         let clock = ClockReading::now();
         also.extend(document(&record));
         self.service.save(also).await?;
-        sandbox.watched.lock().take_if(|_| record.place().is_none());
         sandbox.record.send_replace((Arc::new(record), clock));
         Ok(())
     }

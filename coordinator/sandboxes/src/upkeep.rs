@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use longshore_documents::sandboxes::{Ending, Phase, Record, SandboxRecords, SandboxState, read_pages, stored};
+use longshore_driver::clock_jumps::ClockReading;
 use longshore_driver::leadership::{Term, while_leading};
 use longshore_driver::request::Request;
 use longshore_protocol::process::wall_ms;
@@ -13,13 +15,14 @@ use tokio::time::sleep;
 
 use crate::lifecycle::{self, Due, Event};
 use crate::operations::live;
+use crate::table::Counts;
 use crate::unwanted::{Unwanted, UnwantedSnapshots, wanted};
 use crate::{Sandbox, SandboxError, Sandboxes};
 
 const TICK: Duration = Duration::from_millis(500);
 
-/// The slower maintenance tasks run once in this many ticks. They handle sandboxes that have been paused for long,
-/// snapshots that are due for deletion, and finished template builds.
+/// The slower maintenance tasks run once in this many ticks. They handle snapshots that are due for deletion,
+/// and finished template builds.
 const TICKS_PER_SWEEP: u32 = 10;
 
 impl Sandboxes {
@@ -35,8 +38,13 @@ impl Sandboxes {
             tracing::warn!(%error, "cannot read the sandboxes; retrying");
             sleep(TICK).await;
         }
+        let mut clock = ClockReading::now();
         for tick in (0..TICKS_PER_SWEEP).cycle() {
-            self.tick(tick == 0);
+            if clock.jump_ms().is_some() {
+                clock = ClockReading::now();
+                self.table.clock_jumps.send_replace(());
+            }
+            self.report_counts();
             if tick == 0
                 && let Err(error) = self.sweep().await
             {
@@ -57,48 +65,56 @@ impl Sandboxes {
         for place in records.iter().filter_map(Record::place) {
             unnamed.remove(&place.claim.run);
         }
-        self.table.load(term.clone(), records);
+        self.load_open_builds().await?;
+        for sandbox in self.table.load(term.clone(), records) {
+            self.attend_in_background(&sandbox);
+        }
         self.cancel_in_background(unnamed.into_iter().collect());
         Ok(())
     }
 
-    fn tick(self: &Arc<Self>, sweeps: bool) {
-        let all = self.table.all();
-        let now = wall_ms();
-        let count = |phase| all.iter().filter(|sandbox| sandbox.record().phase(now) == phase).count();
-        for (state, count) in
-            [("running", count(Phase::Running)), ("paused", count(Phase::Paused)), ("spare", self.spares.count())]
-        {
-            metrics::gauge!("longshore_sandboxes", "state" => state).set(count as f64);
+    fn report_counts(&self) {
+        let Counts { running, paused } = &self.table.counts;
+        for (state, count) in [("running", running), ("paused", paused)] {
+            metrics::gauge!("longshore_sandboxes", "state" => state).set(count.load(Ordering::Relaxed));
         }
-        for sandbox in all {
-            let record = sandbox.record();
-            let is_due = match record.state {
-                // Check a sandbox on every tick once its timeout has passed, because its run might have ended.
-                SandboxState::Running { times_out_at_ms, .. } => now >= times_out_at_ms,
-                SandboxState::Stopped { .. } | SandboxState::Stored { .. } => {
-                    sweeps && lifecycle::due(&record, now).is_some()
-                }
-                SandboxState::Ended { .. } => false,
-            };
-            if record.is_forgotten(now) {
-                self.table.forget(&record.id);
-            } else if is_due || sandbox.has_news() || sandbox.has_clock_jumped() {
-                self.catch_up_in_background(sandbox);
-            }
-        }
+        metrics::gauge!("longshore_sandboxes", "state" => "spare").set(self.spares.count() as f64);
     }
 
-    /// Updates a sandbox in its own task, so that an unreachable worker does not delay other sandboxes. Does nothing if
-    /// another task is changing the sandbox.
-    fn catch_up_in_background(self: &Arc<Self>, sandbox: Arc<Sandbox>) {
-        let sandboxes = Arc::clone(self);
-        sandbox.term().spawn(async move {
-            let Ok(_turn) = sandbox.turn.try_lock() else { return };
-            if let Err(error) = sandboxes.catch_up(&sandbox).await {
-                tracing::debug!(sandbox = sandbox.record().id, %error, "periodic maintenance of a sandbox failed");
+    /// Gives a sandbox a task of its own, so that an idle one costs nothing, and an unreachable one delays no other.
+    pub(crate) fn attend_in_background(self: &Arc<Self>, sandbox: &Arc<Sandbox>) {
+        sandbox.term().spawn(Arc::clone(self).attend(Arc::clone(sandbox)));
+    }
+
+    /// Looks at a sandbox whenever its record, its run or the clock has changed, and at its deadlines.
+    async fn attend(self: Arc<Self>, sandbox: Arc<Sandbox>) {
+        let mut clock_jumps = self.table.clock_jumps.subscribe();
+        loop {
+            let changed = sandbox.changed();
+            let record = sandbox.record();
+            if record.is_forgotten(wall_ms()) {
+                return self.table.forget(&record.id);
             }
-        });
+            let _counted = Counted::new(&self.table.counts, record.phase(wall_ms()));
+            let mut saved =
+                self.service.live.as_ref().zip(record.place()).map(|(live, at)| live.feed.subscribe(at.claim.run));
+            sleep(TICK).await;
+            let Ok(turn) = sandbox.turn.try_lock() else { continue };
+            let caught_up = Box::pin(self.catch_up(&sandbox)).await;
+            drop(turn);
+            if let Err(error) = caught_up {
+                tracing::debug!(sandbox = record.id, %error, "periodic maintenance of a sandbox failed");
+                sleep(TICK * TICKS_PER_SWEEP).await;
+                continue;
+            }
+            tokio::select! {
+                biased;
+                () = changed => {}
+                Some(_) = async { Some(saved.as_mut()?.changed().await) } => {}
+                _ = clock_jumps.changed() => {}
+                () = sleep(Duration::from_millis(lifecycle::next_deadline(&record).saturating_sub(wall_ms()))) => {}
+            }
+        }
     }
 
     /// Brings a sandbox's record up to date if its run has ended or the clock has jumped. Otherwise handles any
@@ -107,7 +123,7 @@ impl Sandboxes {
         let record = sandbox.record();
         let now = wall_ms();
         if let Some(place) = record.place()
-            && let Some(ending) = self.ending(sandbox, place.claim.run).await?
+            && let Some(ending) = self.ending(place.claim.run).await?
         {
             return self.end_in_turn(sandbox, ending).await;
         }
@@ -156,6 +172,27 @@ impl Sandboxes {
         let snapshots = due.iter().map(|it| (it.snapshot.clone(), it.engine.clone())).collect();
         self.service.command(|reply| Request::RemoveSnapshots { snapshots, reply }).await?;
         Ok(self.service.save(due.iter().flat_map(|it| wanted(&it.snapshot)).collect()).await?)
+    }
+}
+
+/// Counts one sandbox for as long as this value lives.
+struct Counted<'a>(&'a AtomicU32);
+
+impl<'a> Counted<'a> {
+    fn new(counts: &'a Counts, phase: Phase) -> Option<Self> {
+        let count = match phase {
+            Phase::Running => &counts.running,
+            Phase::Paused => &counts.paused,
+            Phase::Ended => return None,
+        };
+        count.fetch_add(1, Ordering::Relaxed);
+        Some(Self(count))
+    }
+}
+
+impl Drop for Counted<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 

@@ -16,6 +16,9 @@ pub struct Extras {
     /// The main container's memory limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
+    /// Whether the main container's memory is only reserved, and its limit is the pool's maximum.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub grows: bool,
     /// The main container's CPU limit, which may be a fraction.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cpus: Option<f64>,
@@ -40,7 +43,7 @@ pub struct Extras {
     /// Whether the image's `ENTRYPOINT` and `CMD` run in the background.
     #[serde(skip_serializing_if = "Not::not")]
     pub entrypoint: bool,
-    /// Services by their names, each as in a compose file.
+    /// Services by their names, each as in a compose file. The service `main` replaces the template.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub services: BTreeMap<String, Value>,
     /// The name under which a tar of the project was uploaded, like the files for a template.

@@ -32,6 +32,9 @@ pub const E2B_API_PATH: &str = "/e2b";
 /// The path that follows the coordinator's address in `E2B_SANDBOX_URL`.
 pub const E2B_SANDBOX_PATH: &str = "/e2b/sandbox";
 
+/// The value of `Upgrade` for a call to a sandbox that carries bytes both ways.
+pub const CALL_PROTOCOL: &str = "longshore-call";
+
 /// The header that names the kind of event in a Git host's webhook delivery.
 pub const EVENT_HEADER: HeaderName = HeaderName::from_static("x-github-event");
 /// The header that holds the HMAC-SHA256 signature of a Git host's webhook delivery.

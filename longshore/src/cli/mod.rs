@@ -6,6 +6,7 @@
 mod backup;
 mod capacity;
 mod cleanup;
+mod containers;
 mod control;
 mod daemons;
 mod guards;
@@ -27,6 +28,7 @@ pub(crate) use self::backup::{BackupArgs, RestoreArgs};
 pub(crate) use self::capacity::CapacityArgs;
 use self::capacity::plain_gpus;
 pub(crate) use self::cleanup::{GcArgs, KeepArgs, PinArgs, SnapshotsArgs};
+pub(crate) use self::containers::{DockerApiArgs, ImagesArgs, ImagesCommand};
 pub(crate) use self::control::{ApproveArgs, CancelArgs, Only, RepeatArgs, RetryArgs};
 use self::daemons::SLOTS_MAX;
 pub(crate) use self::daemons::{CoordinatorArgs, FleetArgs, HealthArgs, LogFormat, PlaceArgs, WorkerArgs};
@@ -99,6 +101,10 @@ pub(crate) enum Command {
     Repo(RepoArgs),
     /// Create and use sandboxes, or point E2B's SDKs at them
     Sandbox(SandboxArgs),
+    /// Serve Docker's API on a local socket, and run its containers on the fleet
+    Docker(DockerApiArgs),
+    /// Pull images onto the fleet
+    Images(ImagesArgs),
     /// Retry the steps and rows of a run that did not pass, or resume an interrupted run
     Retry(RetryArgs),
     /// Submit a fleet's finished run again, as a new run

@@ -8,11 +8,13 @@ mod batch;
 mod cancel;
 mod coordinator;
 mod debug;
+mod docker;
 mod doctor;
 mod drain;
 mod gc;
 mod get;
 mod health;
+mod images;
 pub(crate) mod log_tail;
 mod logs;
 mod ls;
@@ -63,6 +65,8 @@ pub(crate) async fn run(cli: Cli) -> Result<u8, Failure> {
         Command::Debug(args) => Box::pin(debug::run(args)).await,
         Command::Repo(args) => Box::pin(repo::run(args, output)).await,
         Command::Sandbox(args) => Box::pin(sandbox::run(args, output)).await,
+        Command::Docker(args) => Box::pin(docker::run(args, output)).await,
+        Command::Images(args) => Box::pin(images::run(args, output)).await,
         Command::Retry(args) => Box::pin(retry::run(args, output)).await,
         Command::Repeat(args) => Box::pin(repeat::run(&args, output)).await,
         Command::Approve(args) => approve::run(&args, output).await,

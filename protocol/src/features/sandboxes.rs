@@ -24,6 +24,11 @@ pub struct Sandbox {
     pub members: Vec<Member>,
 }
 
+impl Sandbox {
+    /// The label that marks a run as a template's build. Its value is the template's name.
+    pub const TEMPLATE_LABEL: &str = "longshore.template";
+}
+
 /// How one container of a sandbox is connected with the others.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -36,6 +36,16 @@ pub enum FileAction {
     Remove,
     /// Reads a regular file.
     Read,
+    /// Reads a path as a tar. A link is packed as a link.
+    Pack {
+        /// What the path is called in the tar.
+        name: String,
+    },
+    /// Unpacks a tar into an existing directory, as `docker cp` does. The files get the owners that the tar names.
+    Unpack {
+        /// The size of the tar.
+        bytes: u64,
+    },
     /// Makes or replaces a regular file, and makes the directories above it.
     Write {
         /// The file's extended attributes whose names begin with this prefix are replaced.

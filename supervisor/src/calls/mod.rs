@@ -10,7 +10,8 @@
 //!    |<- Done | Failed | … ----------------------|   most calls
 //!    |<- Started, (data | Gap)*, Ended ----------|   Start, Attach
 //!    |<- Entry*, Done ---------------------------|   List
-//!    |<- Entry, data*, Done ---------------------|   Read
+//!    |<- Entry, data*, Done ---------------------|   Read, Pack
+//!    |<- Done;  -- bytes without frames ->; Done |   Unpack
 //!    |<- Done;  -- data*, empty data ->;  Entry -|   Write
 //!    |<- Done, then bytes without frames both ways   Port
 //! ```
@@ -91,6 +92,18 @@ pub enum Call {
     CloseInput(Which),
     /// Signals a process and all its descendants. For KILL, the reply comes when the process has ended.
     Signal(Which, u8),
+    /// Signals a process without its descendants.
+    SignalAlone {
+        /// The process to signal.
+        process: Which,
+        /// The signal's number.
+        signal: u8,
+        /// If set, the call is [`Refused`](Cause::Refused) unless the process handles the signal. The kernel treats a
+        /// container's process 1 that way.
+        only_if_handled: bool,
+    },
+    /// Kills all of the container's processes. The sandbox stays.
+    KillAll,
     /// Changes the size of a process's terminal.
     Resize(Which, Size),
     /// A file operation. A separate process serves it, because a disk may be slow.
@@ -207,7 +220,7 @@ pub enum Cause {
     NoSpace,
     /// The sandbox has reached a limit, for example on its processes or watchers.
     TooMany,
-    /// Nothing listens at the port.
+    /// Nothing listens at the port, or handles the signal.
     Refused,
     /// The sandbox is paused.
     Paused,

@@ -58,6 +58,19 @@ pub struct Program {
     pub command: Option<Vec<String>>,
     /// `HEALTHCHECK`.
     pub health: Health,
+    /// In a worker's reply: what `docker image inspect` says about the image, in JSON.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image: Option<String>,
+}
+
+impl Program {
+    /// The program and its arguments. A container with its own entrypoint does not get the image's command.
+    pub fn argv(&self, image: &Self) -> Vec<String> {
+        let entrypoint = self.entrypoint.as_ref().or(image.entrypoint.as_ref()).filter(|words| *words != &[""]);
+        let of_image = image.command.as_ref().filter(|_| self.entrypoint.is_none());
+        let command = self.command.as_ref().filter(|it| !it.is_empty()).or(of_image);
+        entrypoint.into_iter().chain(command).flatten().cloned().collect()
+    }
 }
 
 /// A health check, as Docker's API has it. Zero or empty means that a field is not set.
@@ -116,7 +129,7 @@ pub struct Ended {
     pub timed_out: bool,
     /// Whether the process failed, and the kernel OOM-killed some process of the sandbox while it ran.
     pub out_of_memory: bool,
-    /// With `out_of_memory`: whether the sandbox had not reached its own limit.
+    /// Whether some process was killed for memory although the sandbox was below its limit. A script can pass anyway.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub host_lacked_memory: bool,
     /// With `out_of_memory`: the sandbox's limit in bytes, including the pool's headroom.

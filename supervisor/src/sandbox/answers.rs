@@ -101,6 +101,10 @@ impl Sandbox {
             }
             Call::CloseInput(process) => self.processes.running(&process)?.close_input()?,
             Call::Signal(process, signal) => return self.signal(&process, signal),
+            Call::SignalAlone { process, signal, only_if_handled } => {
+                tree::signal_alone(self.processes.running(&process)?.pid, signal, only_if_handled)?;
+            }
+            Call::KillAll => _ = sys::signal_all(libc::SIGKILL),
             Call::Resize(process, size) => self.processes.running(&process)?.resize(size)?,
             Call::File(place, action) => {
                 let view = self.defaults.view(place.user.as_deref())?;

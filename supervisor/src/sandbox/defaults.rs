@@ -73,6 +73,10 @@ impl Defaults {
         }
     }
 
+    pub(super) fn is_like_docker(&self) -> bool {
+        self.settings.like_docker
+    }
+
     pub(super) fn view(&self, user: Option<&str>) -> Result<View, Failure> {
         let user = user.or(self.settings.user.as_deref()).or(self.image.user.as_deref()).unwrap_or_default();
         let identity = users::find(user).map_err(|reason| Cause::UnknownUser.because(reason))?;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::io::{self, BufReader, BufWriter, ErrorKind, Read as _, Write};
 use std::os::fd::BorrowedFd;
 use std::os::unix::fs::{OpenOptionsExt as _, chown, fchown};
 use std::os::unix::net::UnixStream;
@@ -14,7 +14,7 @@ use longshore_supervisor::calls::{self, Cause, Failure, FileAction, Kind, Reply}
 use rustix::fs::{XattrFlags, fremovexattr, fsetxattr};
 
 use super::defaults::View;
-use super::entry;
+use super::{archives, entry};
 use crate::directory::Owner;
 use crate::users::Names;
 
@@ -32,6 +32,8 @@ pub(super) fn serve(socket: BorrowedFd<'_>, view: &View, path: &str, action: Fil
         FileAction::Move { to } => call.rename(&path, &view.path(&to)),
         FileAction::Remove => remove(&path).map(|()| Reply::Done),
         FileAction::Read => call.read(&path).map(|()| Reply::Done),
+        FileAction::Pack { name } => call.pack(&path, &name).map(|()| Reply::Done),
+        FileAction::Unpack { bytes } => call.unpack(&path, bytes).map(|()| Reply::Done),
         FileAction::Write { prefix, attributes } => call.write(&path, &prefix, &attributes),
     });
     let failure = |error: io::Error| match error.kind() {
@@ -110,14 +112,23 @@ impl FileCall {
     fn read(&mut self, path: &Path) -> io::Result<()> {
         let mut file = regular(OpenOptions::new().read(true), path)?;
         self.reply(&self.entry(&fs::canonicalize(path)?)?)?;
-        let mut piece = vec![0; PIECE_BYTES];
-        let mut out = Vec::new();
-        while let read @ 1.. = file.read(&mut piece)? {
-            out.clear();
-            calls::frame(Kind::Data, &piece[..read], &mut out);
-            self.socket.write_all(&out)?;
-        }
-        Ok(())
+        let mut frames = self.frames();
+        io::copy(&mut file, &mut frames).and_then(|_| frames.flush())
+    }
+
+    fn pack(&mut self, path: &Path, name: &str) -> io::Result<()> {
+        self.reply(&self.entry(path)?)?;
+        archives::pack(path, name, self.frames())
+    }
+
+    fn unpack(&mut self, directory: &Path, bytes: u64) -> io::Result<()> {
+        fs::read_dir(directory)?;
+        self.reply(&Reply::Done)?;
+        archives::unpack(directory, BufReader::with_capacity(PIECE_BYTES, (&self.socket).take(bytes)))
+    }
+
+    fn frames(&self) -> BufWriter<DataFrames<'_>> {
+        BufWriter::with_capacity(PIECE_BYTES, DataFrames { socket: &self.socket, frame: Vec::new() })
     }
 
     fn write(&mut self, path: &Path, prefix: &str, new: &BTreeMap<String, String>) -> io::Result<Reply> {
@@ -147,6 +158,24 @@ impl FileCall {
             self.socket.read_exact(&mut piece)?;
             file.write_all(&piece)?;
         }
+    }
+}
+
+/// Sends each write as one frame.
+struct DataFrames<'a> {
+    socket: &'a UnixStream,
+    frame: Vec<u8>,
+}
+
+impl Write for DataFrames<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.frame.clear();
+        calls::frame(Kind::Data, bytes, &mut self.frame);
+        self.socket.write_all(&self.frame).map(|()| bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 

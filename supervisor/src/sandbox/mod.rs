@@ -2,11 +2,13 @@
 //! on its files. The sandbox is implemented in process 1, which nothing in the container can kill.
 //!
 //! A [`caller`] is one connection, and gets its [`answers`] from the table of [`processes`], a [`watcher`], or a
-//! process that serves [`files`]. [`defaults`] provides a call's user and directory, [`life`] tracks when the sandbox
+//! process that serves [`files`] and [`archives`].
+//! [`defaults`] provides a call's user and directory, [`life`] tracks when the sandbox
 //! expires, and [`usage`] records its resource usage. [`tree`] finds and signals processes, and [`processors`] chooses
 //! where they run.
 
 mod answers;
+mod archives;
 mod caller;
 mod defaults;
 mod entry;

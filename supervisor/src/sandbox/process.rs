@@ -14,11 +14,14 @@ use super::defaults::Defaults;
 use super::history::History;
 use super::tree;
 use crate::cgroup::{Counts, Groups};
-use crate::{pipes, prepare, sys};
+use crate::{clock, pipes, prepare, sys};
 
 /// The most bytes to read from a stream after its process has ended. This is a pipe's largest size, so any further
 /// output comes from the process's children.
 const LEFT_BYTES_MAX: usize = 1 << 20;
+
+/// How long `docker exec` waits for the output of an ended command's children, such as that of `exec > >(tee log)`.
+const LINGER_MS: u64 = 2000;
 
 pub(super) struct Process {
     pub(super) pid: u32,
@@ -29,6 +32,9 @@ pub(super) struct Process {
     status: Option<Status>,
     streams: Streams,
     pub(super) kill_at_ms: Option<u64>,
+    /// Whether the output stays open for [`LINGER_MS`], and until when.
+    lingers: bool,
+    pub(super) lingers_until_ms: Option<u64>,
     timed_out: bool,
     counts_before: Counts,
 }
@@ -55,6 +61,8 @@ impl Process {
         Ok(Self {
             pid: pid.map_err(|error| refusal(prepare::explain(&command, &error)))?,
             kill_at_ms: start.timeout_ms.map(|timeout| now_ms.saturating_add(timeout)),
+            lingers: defaults.is_like_docker() && start.tag.is_none(),
+            lingers_until_ms: None,
             start,
             history: History::default(),
             ended: None,
@@ -72,6 +80,7 @@ impl Process {
     pub(super) fn reaped(&mut self, status: Status) {
         self.status = Some(status);
         self.kill_at_ms = None;
+        self.lingers_until_ms = self.lingers.then(|| clock::boot_ms() + LINGER_MS);
     }
 
     pub(super) fn outputs(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
@@ -119,14 +128,18 @@ impl Process {
     /// that its children may write to.
     pub(super) fn finish(&mut self, groups: &Groups, needed: Option<u64>, scratch: &mut [u8]) -> Vec<OwnedFd> {
         let Some(status) = self.status.filter(|_| self.ended.is_none()) else { return Vec::new() };
+        if self.outputs().next().is_some() && self.lingers_until_ms.is_some_and(|until| clock::boot_ms() < until) {
+            return Vec::new();
+        }
+        self.lingers_until_ms = None;
         self.read(|_| true, LEFT_BYTES_MAX, needed, scratch);
-        let out_of_memory =
-            status != Status::Code(0) && groups.memory_counts().oom_kills > self.counts_before.oom_kills;
+        let has_killed = groups.memory_counts().oom_kills > self.counts_before.oom_kills;
+        let out_of_memory = has_killed && status != Status::Code(0);
         self.ended = Some(Ended {
             status,
             timed_out: self.timed_out,
             out_of_memory,
-            host_lacked_memory: out_of_memory && groups.stayed_below_memory_limit(self.counts_before),
+            host_lacked_memory: has_killed && groups.stayed_below_memory_limit(self.counts_before),
             memory_limit: out_of_memory.then(|| groups.memory_limit()).flatten(),
         });
         // Free the arguments and the environment, because only running processes are listed.

@@ -83,7 +83,7 @@ impl Processes {
     }
 
     pub(super) fn deadline_ms(&self) -> Option<u64> {
-        self.all.iter().filter_map(|it| it.kill_at_ms).min()
+        self.all.iter().filter_map(|it| it.kill_at_ms.or(it.lingers_until_ms)).min()
     }
 
     /// The output pipes to poll. Given a process's key, `slowest` returns the offset of the slowest caller that is
@@ -93,7 +93,7 @@ impl Processes {
         slowest: impl Fn(u64) -> Option<u64>,
     ) -> impl Iterator<Item = (BorrowedFd<'_>, PollFlags)> {
         let has_room = move |it: &&Process| {
-            it.is_running()
+            it.ended.is_none()
                 && slowest(it.start.key).is_none_or(|at| it.history.end().saturating_sub(at) < BEHIND_BYTES_MAX)
         };
         let outputs = self.all.iter().filter(has_room).flat_map(Process::outputs);

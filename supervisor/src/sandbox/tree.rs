@@ -89,12 +89,34 @@ fn send(pid: u32, signal: Signal) {
 
 /// Signals a process and all that it has started.
 pub(super) fn signal(first: u32, number: u8) -> Result<(), Failure> {
-    let unknown = || Cause::Invalid.because(format!("there is no signal {number}"));
-    let signal = Signal::from_named_raw(number.into()).ok_or_else(unknown)?;
+    let signal = named(number)?;
     for pid in family(first, &all()) {
         send(pid, signal);
     }
     Ok(())
+}
+
+pub(super) fn signal_alone(pid: u32, number: u8, only_if_handled: bool) -> Result<(), Failure> {
+    let signal = named(number)?;
+    let is_forced = [Signal::KILL, Signal::STOP, Signal::CONT].contains(&signal);
+    if only_if_handled && !is_forced && !handles(pid, number) {
+        return Err(Cause::Refused.because(format!("process {pid} has no handler for signal {number}")));
+    }
+    send(pid, signal);
+    Ok(())
+}
+
+/// Whether a process has a handler for a signal, has blocked it, or is waiting for signals as tini does.
+fn handles(pid: u32, number: u8) -> bool {
+    let read = |file| fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default();
+    let status = read("status");
+    let masks = status.lines().filter_map(|line| line.strip_prefix("SigCgt:").or_else(|| line.strip_prefix("SigBlk:")));
+    masks.filter_map(|mask| u64::from_str_radix(mask.trim(), 16).ok()).any(|mask| mask >> (number - 1) & 1 == 1)
+        || read("wchan").contains("sigtimedwait")
+}
+
+fn named(number: u8) -> Result<Signal, Failure> {
+    Signal::from_named_raw(number.into()).ok_or_else(|| Cause::Invalid.because(format!("there is no signal {number}")))
 }
 
 /// Sends TERM to the container's own processes. A step's Docker Engine shares the process table, but is spared, so that

@@ -20,6 +20,9 @@ use crate::state::EngineState;
 
 impl Images for FakeEngine {
     async fn ensure_image(&self, reference: &str) -> Result<longshore_engine::Image, EngineError> {
+        if reference.starts_with("slow/") && !self.lock().tags.contains_key(reference) {
+            drop(self.enter("slow_pull").await?);
+        }
         let mut state = self.enter("ensure_image").await?;
         let no_image =
             |reason: &str| EngineError::NoImage { reference: reference.to_owned(), reason: reason.to_owned() };

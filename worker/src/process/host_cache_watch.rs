@@ -23,6 +23,9 @@ const IDLE_MS_MAX: u64 = 14 * 24 * 60 * 60 * 1000;
 /// under disk pressure, because its step may not have its container yet.
 const IDLE_MS_MIN: u64 = 10 * 60 * 1000;
 
+/// A pulled image ages this many times as fast as a built image or a cache, because a download is all that it costs.
+const PULLED_AGING: u64 = 10;
+
 /// The interval between two checks of the Engine while there is no disk pressure.
 const ROUND: Duration = Duration::from_hours(1);
 
@@ -40,12 +43,12 @@ pub(super) async fn run<E: Engine>(context: Arc<Context<E>>) {
     if !context.config.watches_disk {
         return;
     }
-    let uses = context.host_caches.0.subscribe();
+    let uses = context.host_caches.times.subscribe();
     let disk = Arc::clone(&context.disk);
     let saved = blocking(move || disk.host_cache_uses()).await;
     let mut aging = saved.iter().filter(|(name, _)| HostCache::parse_pulled(name).is_none());
     let is_due = aging.any(|(_, at)| wall_ms().saturating_sub(*at) >= IDLE_MS_MAX);
-    context.host_caches.0.send_if_modified(|uses| {
+    context.host_caches.times.send_if_modified(|uses| {
         let is_news = !uses.is_empty();
         for (name, at) in saved {
             uses.entry(name).or_insert(at);
@@ -90,7 +93,10 @@ async fn remove_round<E: Engine>(context: &Context<E>) {
     let Ok(mut all) = context.engine.host_caches().await else { return };
     context.note_pulls();
     context.host_caches.set_present(&mut all);
-    all.sort_by_cached_key(|cache| Reverse(context.host_caches.idle_ms(cache)));
+    all.sort_by_cached_key(|cache| {
+        let weight = if matches!(cache, HostCache::Pulled(_)) { PULLED_AGING } else { 1 };
+        Reverse(context.host_caches.idle_ms(cache).saturating_mul(weight))
+    });
     for cache in all {
         if !may_go(context, &cache) {
             continue;

@@ -81,6 +81,7 @@ fn messages<E: Engine>(context: &Context<E>) -> Vec<Outgoing> {
         capacity: context.admission.capacity,
         needs_room: context.admission.waiting(),
         pull: context.config.pull,
+        images: context.host_caches.images(),
         needs_secrets: context.attempts.waiting_for_secrets(),
     }));
     let to = |shard| context.topology.heartbeats(shard).address();

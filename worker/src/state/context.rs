@@ -235,7 +235,10 @@ impl<E: Engine> Context<E> {
 
     /// P27: remembers the images that were pulled since the last call, so that they can be removed again.
     pub(crate) fn note_pulls(&self) {
-        self.engine.take_pulled().iter().for_each(|image| self.host_caches.note_use(image));
+        for image in self.engine.take_pulled() {
+            metrics::counter!(crate::metrics::IMAGE_DOWNLOADS).increment(1);
+            self.host_caches.note_use(&image);
+        }
     }
 
     /// The measured durations of the Engine's calls. Do not hold the guard across an `await`.

@@ -159,6 +159,7 @@ async fn resolve<E: Engine>(images: &RunImages<'_, E>, name: &str, pull: bool) -
     let found =
         found.inspect_err(|error| tracing::info!(reference = name, %error, "cannot resolve an image")).ok().flatten();
     let image = found.as_ref().map(|found| found.image).inspect(|hash| images.context.host_caches.note_image(*hash));
+    images.context.host_caches.note_lookup(name, image.is_some());
     let id = found.as_ref().and_then(|found| found.id.clone());
     let digest = found.and_then(|found| found.digest);
     Event::Resolved { run: images.run, reference: name.to_owned(), image, digest, id, rate_limited }

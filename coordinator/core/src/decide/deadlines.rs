@@ -93,7 +93,7 @@ impl Core {
     fn deadline_after_pulls(&self, run: &Run, index: usize, now: Millis) -> Option<Millis> {
         let is_pulling = self.awaited_image(run.id, index).is_some() && self.awaited_registry(run, index).is_none();
         let resolved = run.pulled_images(index).filter_map(|name| Some(run.image_named(index, &name)?.resolved_at));
-        let last = if is_pulling { now } else { resolved.max()? };
+        let last = if is_pulling || self.is_spreading(run, index) { now } else { resolved.max()? };
         Some(run.time_after(last, run.planned(index).queue_timeout_ms?))
     }
 

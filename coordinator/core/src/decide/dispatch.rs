@@ -85,6 +85,9 @@ impl Core {
         let not_updated = self.why_not_updated(id, index);
         let entry = Entry::Dispatched { run: id, execution, attempt, queue: queued, base: origin, cache, not_updated };
         self.append(entry, now, out);
+        if let JobQueue::Worker(worker) = &queue {
+            self.note_host(id, index, worker, out);
+        }
         out.effects.push(Effect::Dispatch { queue, job });
     }
 

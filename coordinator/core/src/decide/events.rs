@@ -58,11 +58,13 @@ impl Core {
             Event::Finished(finished) => self.on_finished(sender, finished, now, out),
             Event::Transfer(transfer) => self.on_transfer(sender.worker, transfer, now, out),
             Event::Resolved { run, reference, rate_limited: true, .. } => {
+                self.note_presence(sender.worker, reference, false);
                 self.on_resolve_refused(sender.worker, *run, reference, out);
             }
             Event::Resolved { run, reference, image, digest, id, rate_limited: false } => {
                 let engine = self.state.workers[sender.worker].hello.engine.clone();
                 let found = image.map(|image| ResolvedImage { image, engine, digest: digest.clone(), id: id.clone() });
+                self.note_presence(sender.worker, reference, found.is_some());
                 self.on_resolved(sender.worker, *run, reference, found.as_ref(), now, out);
             }
             Event::Records { records } | Event::Hello(Hello { records, .. }) => {

@@ -45,6 +45,7 @@ impl Core {
             self.add_demand(id, index, Some(engine.clone()), now);
         }
         self.note_image_of_row(id, index, &lane);
+        self.note_wait_for_host(id, index, &lane);
         self.ready.put(lane, &step, self.state.step(id, index).ready_at);
     }
 
@@ -221,7 +222,11 @@ impl Core {
 
     pub(super) fn worker_has_room(&self, pool: &PoolName, worker: &WorkerId, sized: Option<&SizedStep>) -> bool {
         let Some(slots) = self.slots.of_worker(worker).filter(|slots| slots.pool == *pool) else { return false };
-        slots.has_room(self.slots.of_pool(pool), self.queued_in(pool)) && self.may_queue(worker, sized)
+        // A queued job cannot move, and a sandbox must not wait for its image's host behind a long step.
+        let is_movable = |it: &SizedStep| self.beside_images.contains_key(&(it.wants.step.run, it.wants.step.step));
+        (slots.spare() > 0 || !sized.is_some_and(is_movable))
+            && slots.has_room(self.slots.of_pool(pool), self.queued_in(pool))
+            && self.may_queue(worker, sized)
     }
 
     /// Returns the older run in the same concurrency group that must finish before this run can start.

@@ -70,7 +70,10 @@ impl Core {
     }
 
     fn note_status(&mut self, worker: &WorkerId, heartbeat: &Heartbeat, now: Millis, out: &mut Decision) {
-        let sandboxes = self.live_sandboxes(worker);
+        // Count by the heartbeat's own phases. A sandbox may have started, and freed its slot, since it was sent.
+        let started = heartbeat.attempts.iter().filter(|record| record.phase == Phase::Running);
+        let sandboxes =
+            started.filter_map(|it| self.state.key(&it.claim)).filter(|key| self.is_live_sandbox(*key)).count();
         let status = self.fleet.heard_now(worker);
         status.slots_free = Some(heartbeat.slots_free);
         status.disk_free_bytes = heartbeat.disk_free_bytes;
@@ -86,6 +89,10 @@ impl Core {
             || heartbeat.draining
             || heartbeat.token_refused
             || (heartbeat.slots_free == 0 && running.saturating_sub(sandboxes) < heartbeat.slots as usize);
+        // A worker before 0.4.0 has no pull policy, and lists no images.
+        if heartbeat.pull.is_some() {
+            self.fleet.image_hosts.listed(worker, &heartbeat.images, self.fleet.tick);
+        }
         self.update_slots(worker);
         for snapshot in self.fleet.set_snapshots(worker, heartbeat.snapshots.iter().cloned().collect()) {
             self.remove_stale_copy(worker, &snapshot, out);
@@ -118,6 +125,7 @@ impl Core {
         for worker in alive {
             let slots_free = self.fleet.slots_free(&worker);
             if self.fleet.silence(&worker) >= lease {
+                self.fleet.image_hosts.forget(&worker);
                 self.end_lease(&worker, now, out);
             } else if slots_free.is_some_and(|free| free > 0) {
                 for key in self.fleet.queues.free_tick(&worker, deadline) {
@@ -131,6 +139,7 @@ impl Core {
         self.end_orphans(now, out);
         self.check_due_logs(now, out);
         self.repeat_questions(out);
+        self.spread_images(out);
         self.probe_registries(out);
         self.repeat_transfers(out);
     }

@@ -9,10 +9,11 @@ use std::collections::BTreeSet;
 
 use longshore_protocol::capabilities::Capability;
 use longshore_protocol::control::Control;
-use longshore_protocol::pull::{ImageRules, PullPolicy};
+use longshore_protocol::pull::{ImageKey, ImageRules, PullPolicy};
 use longshore_protocol::{BlobHash, ExecutionId, RunId, SnapshotId, WorkerId};
 
 use super::{Core, Decision};
+use crate::fleet::Presence;
 use crate::journal::{Entry, ImageName, Millis, ResolvedImage};
 use crate::schedule::WorkerSlots;
 use crate::state::AttemptKey;
@@ -132,11 +133,19 @@ impl Core {
         let needs_policy = is_known && rules.policy.is_some();
         let workers = || self.slots.transferring(pool).filter(|(_, slots)| !needs_policy || knows_policy(slots));
         let mut open = workers().filter(|(_, slots)| slots.slots > 0);
+        let image = ImageKey::of(&question.1.reference);
+        let has_it = |worker| self.fleet.image_hosts.presence(image, worker) == Some(Presence::Here);
+        let seeks_image = run.seeks_its_image(index);
         let open = if run.has_image_of_row(index) {
-            // Choose the worker by hash, so that a data set's images are spread over the workers. One host could not
-            // hold them all.
+            // Unless a worker has the image, choose one by hash, so that a data set's images are spread over the
+            // workers. One host could not hold them all.
             let able = open.filter(|(worker, _)| self.could_get(worker, run, index));
-            able.max_by_key(|(worker, _)| BlobHash::of(format!("{worker} {}", question.1.reference).as_bytes()))
+            able.max_by_key(|(worker, _)| {
+                (has_it(*worker), BlobHash::of(format!("{worker} {}", question.1.reference).as_bytes()))
+            })
+        } else if seeks_image {
+            let home = self.home_of(image, run, index);
+            open.min_by_key(|(worker, _)| Some(*worker) != home)
         } else {
             open.next()
         };
@@ -149,6 +158,9 @@ impl Core {
         let pulling = if self.is_rate_limited(&question.1.reference) { Pulling::Held } else { Pulling::Allowed };
         let resolving =
             Resolving { steps: [index].into(), pulling, ..Resolving::new(first.clone(), rules, self.fleet.tick) };
+        if seeks_image && self.fleet.image_hosts.presence(image, &resolving.first).is_none() {
+            self.fleet.image_hosts.set(image, &resolving.first, Presence::Pulling, self.fleet.tick);
+        }
         self.resolving.insert(question.clone(), resolving);
         self.ask(question, out);
         true
@@ -178,6 +190,15 @@ impl Core {
     /// The resolve request that a worker's answer belongs to.
     pub(super) fn question_to(&self, worker: &WorkerId, run: RunId, reference: &str) -> Question {
         (run, ImageName { reference: reference.to_owned(), pool: self.state.workers[worker].hello.pool.clone() })
+    }
+
+    /// Remembers from an answer to `resolve` whether the worker has the image, even if no run waits for that any more.
+    pub(super) fn note_presence(&mut self, worker: &WorkerId, reference: &str, is_here: bool) {
+        let image = ImageKey::of(reference);
+        if is_here || self.fleet.image_hosts.presence(image, worker).is_some() {
+            let presence = if is_here { Presence::Here } else { Presence::Lacking };
+            self.fleet.image_hosts.set(image, worker, presence, self.fleet.tick);
+        }
     }
 
     /// Handles a worker's answer to `resolve`. The name is pinned to the image of the first worker that reports one.
@@ -282,9 +303,11 @@ impl Core {
             resolving.silent.retain(serves);
             let waited = self.fleet.tick - resolving.since;
             let awaits_probe = resolving.pulling == Pulling::Held && serves(&resolving.first);
+            // With thousands of images, asking every host about each would be a flood. Their heartbeats have told.
+            let first_has = self.fleet.image_hosts.presence(ImageKey::of(&question.1.reference), &resolving.first);
             if resolving.silent.is_empty() && !awaits_probe {
                 self.end_question(&question);
-            } else if waited == FIRST_TICKS {
+            } else if waited == FIRST_TICKS && first_has != Some(Presence::Pulling) {
                 self.ask_others(&question, out);
             } else if waited.is_multiple_of(u64::from(self.config.resend_ticks)) {
                 self.ask(&question, out);

@@ -16,7 +16,7 @@
 //! `follow` find the steps that need not run (P24 to P26). `rows` opens and closes the rows of a data set (P32), and
 //! `pull_ahead` has their images pulled in time. `sources` decides whether a snapshot made from different source files
 //! is a cache hit (P36). `pull_policy` says which copy of an image a run accepts, and `rate_limits` waits for a
-//! registry that answers 429.
+//! registry that answers 429. `locality` sends sandboxes to the hosts that have their images.
 
 mod approval;
 mod cache;
@@ -32,6 +32,7 @@ mod fill_queues;
 mod follow;
 mod heartbeats;
 mod images;
+mod locality;
 mod logs;
 mod next;
 mod placement;
@@ -102,6 +103,8 @@ pub struct Core {
     /// sources (P36).
     sources_checks: BTreeMap<(RunId, usize), sources::SourcesCheck>,
     pulls: Pulls,
+    /// The steps that wait for a host because it has their image, each with the tick at which the wait began.
+    beside_images: BTreeMap<(RunId, usize), u64>,
     resolving: BTreeMap<(RunId, ImageName), Resolving>,
     /// The image names that a run could not resolve, and will resolve again before the next attempt. The value is a
     /// worker that has since reported having the image, if any. This map is lost when the leader changes. That is safe:
@@ -223,6 +226,7 @@ impl Core {
             equal: EqualSteps::default(),
             sources_checks: BTreeMap::new(),
             pulls: Pulls::default(),
+            beside_images: BTreeMap::new(),
             resolving: BTreeMap::new(),
             to_resolve_again: BTreeMap::new(),
             rate_limits: BTreeMap::new(),

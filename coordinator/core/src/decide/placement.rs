@@ -49,6 +49,13 @@ pub(super) struct Beside {
     pub(super) base: Base,
 }
 
+impl Placement {
+    pub(super) fn on_worker(pool: &PoolName, worker: WorkerId, base: Base) -> Self {
+        let lane = Lane::Worker(pool.clone(), worker.clone(), Size::NONE);
+        Self::Beside(Beside { workers: vec![worker.clone()], owner: Some(worker), lane, base })
+    }
+}
+
 impl Core {
     /// Chooses the lane (waiting line) in which a step waits to be dispatched. If no worker can run the step yet,
     /// returns `None` and starts whatever is needed first, such as a transfer or a rebuild.
@@ -143,7 +150,8 @@ impl Core {
         let pool = &run.planned(index).spec.pool;
         let base =
             Base::Image { reference: image.to_owned(), pinned: run.resolved_image(index).map(|found| found.image) };
-        let Some(cached) = run.local_cache_name(index) else { return Placement::Pool(base) };
+        let uncached = |base| self.place_beside_image(run, index, &base).unwrap_or(Placement::Pool(base));
+        let Some(cached) = run.local_cache_name(index) else { return uncached(base) };
         let name = self.fleet.cached_name(&cached, image);
         let engines = self.fleet.who_has(&name).filter_map(|worker| Some(&self.slots.of_worker(worker)?.engine));
         let mut workers = self.workers_beside(pool, engines.collect());
@@ -153,7 +161,7 @@ impl Core {
             .retain(|worker| self.slots.of_worker(worker).is_some_and(|it| it.slots > 0 && it.capacity.gpus >= gpus));
         let for_pins = Needs { capabilities: self.needed_for_pins(run, index), host: Size::NONE };
         workers.retain(|worker| self.can_run(worker, for_pins));
-        self.place_on_workers(for_pins, pool, workers, None, base.clone()).unwrap_or(Placement::Pool(base))
+        self.place_on_workers(for_pins, pool, workers, None, base.clone()).unwrap_or_else(|| uncached(base))
     }
 
     /// Places a step where its parent's files are.
@@ -172,10 +180,7 @@ impl Core {
         let start = run.start_snapshot(index);
         let placed = match &start {
             Some(start) => self.place_on_snapshot(needs, pool, start, owner, base),
-            None => owner.map(|owner| {
-                let lane = Lane::Worker(pool.clone(), owner.clone(), Size::NONE);
-                Placement::Beside(Beside { workers: vec![owner.clone()], owner: Some(owner), lane, base })
-            }),
+            None => owner.map(|owner| Placement::on_worker(pool, owner, base)),
         };
         // P27, P30: if possible, rebuild the files on another worker instead of waiting. A worker with a full disk, or
         // a drained one, can be unavailable for a long time.

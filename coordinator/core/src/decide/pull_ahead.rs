@@ -6,10 +6,12 @@
 
 use longshore_protocol::control::Control;
 use longshore_protocol::job::Base;
+use longshore_protocol::pull::ImageKey;
 use longshore_protocol::{RunId, WorkerId};
 
 use super::placement::Placement;
 use super::{Core, Decision};
+use crate::fleet::Presence;
 use crate::schedule::{Lane, WorkerSlots};
 use crate::state::Run;
 
@@ -32,7 +34,9 @@ impl Core {
         if matches!(lane, Lane::Able(..)) && run.has_image_of_row(index) && run.steps[index].attempts.is_empty() {
             // P24: prefer a worker on the host that resolved the image, because that host already has the image.
             let mut beside = run.resolved_image(index).into_iter().flat_map(|found| self.slots.beside(&found.engine));
-            let worker = beside.find(|worker| self.could_get(worker, run, index)).cloned();
+            let resolver = beside.find(|worker| self.could_get(worker, run, index));
+            let hosts = self.hosts_with(ImageKey::of(&run.image_name(index).reference), Presence::Here, run, index);
+            let worker = resolver.or(hosts.get(index % hosts.len().max(1)).copied()).cloned();
             self.pulls.put(id, index, worker);
         }
     }

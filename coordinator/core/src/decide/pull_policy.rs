@@ -2,9 +2,10 @@
 
 use longshore_protocol::PoolName;
 use longshore_protocol::capabilities::Capabilities;
-use longshore_protocol::pull::{ImageRules, PinnedImage, PullPolicy};
+use longshore_protocol::pull::{ImageKey, ImageRules, PinnedImage, PullPolicy};
 
 use super::Core;
+use crate::fleet::Presence;
 use crate::journal::ImageName;
 use crate::state::{Run, is_of_row};
 
@@ -65,7 +66,10 @@ impl Core {
         // missing ends as an `error`, and no other host would be tried after that.
         let may_be_elsewhere =
             self.slots.of_pool(&name.pool).workers > 1 && run.other_images(step).any(|it| it == *name);
+        // Resolving is also how an image is pulled without holding a slot.
+        let is_new = || self.hosts_with(ImageKey::of(&name.reference), Presence::Here, run, step).is_empty();
         may_be_rebuilt
+            || (run.seeks_its_image(step) && is_new())
             || may_be_elsewhere
             || is_of_row(step)
             || run.pipeline.steps.len() > SEARCHED_STEPS_MAX

@@ -76,7 +76,9 @@ impl Core {
     /// of slots.
     pub(crate) fn may_queue(&self, worker: &WorkerId, step: Option<&SizedStep>) -> bool {
         let waits_for_slot = |(step, slots): (&SizedStep, &WorkerSlots)| {
-            slots.spare() == 0
+            // A sandbox keeps its memory when it gives up its slot.
+            self.state.runs[&step.wants.step.run].sandbox(step.wants.step.step).is_none()
+                && slots.spare() == 0
                 && !slots.capacity.is_unknown()
                 && slots.capacity.places_for(step.wants.size) >= slots.slots
                 && slots.capacity.holds(step.wants.size)

@@ -4,6 +4,7 @@
 //! Losing this data at any moment is safe: a new leader starts without it. Every decision that is based on this data is
 //! recorded as a journal entry.
 
+mod image_hosts;
 mod logs;
 mod queues;
 mod transfers;
@@ -15,6 +16,7 @@ use longshore_protocol::event::AttemptId;
 use longshore_protocol::heartbeat::Heartbeat;
 use longshore_protocol::{ImageHash, Incarnation, SnapshotId, WorkerId};
 
+pub(crate) use self::image_hosts::{ImageHosts, Presence};
 pub(crate) use self::logs::{Logs, StoredNotice};
 pub(crate) use self::queues::Queues;
 pub(crate) use self::transfers::Transfers;
@@ -32,6 +34,7 @@ pub(crate) struct Fleet {
     pub(crate) queues: Queues,
     pub(crate) logs: Logs,
     pub(crate) transfers: Transfers,
+    pub(crate) image_hosts: ImageHosts,
     /// The workers that reported a snapshot. INVARIANT: the exact reverse of [`WorkerStatus::snapshots`].
     held_by: BTreeMap<SnapshotId, BTreeSet<WorkerId>>,
     /// For each image reference, the image that it stood for when a step last used it. This helps to guess which hosts
@@ -84,6 +87,7 @@ pub(crate) struct Unjoined {
 impl Fleet {
     pub(crate) fn joined(&mut self, worker: &WorkerId) {
         self.unjoined.remove(worker);
+        self.image_hosts.forget(worker);
         self.set_snapshots(worker, BTreeSet::new());
         let status = WorkerStatus { heard_at: self.tick, ..WorkerStatus::default() };
         self.workers.insert(worker.clone(), status);

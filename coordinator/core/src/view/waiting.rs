@@ -147,6 +147,9 @@ impl Core {
         if let Some(ImageName { reference, .. }) = self.awaited_image(id, index) {
             return Some(WaitsFor::Image { reference });
         }
+        if self.waits_beside_image(run, index) {
+            return Some(WaitsFor::Image { reference: run.image_name(index).reference });
+        }
         if let Some(waits) = self.waits_for_turn(id, index) {
             return Some(waits);
         }

@@ -22,6 +22,7 @@ mod approvals;
 mod cancellation;
 mod exchanged_layers;
 mod exclusive_steps;
+mod locality;
 mod rerun;
 mod retries;
 mod sandboxes;

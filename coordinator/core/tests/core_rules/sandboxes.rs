@@ -16,7 +16,7 @@ const ORPHAN_SECS: u32 = 600;
 const HOST: Capacity = Capacity { memory_bytes: Some(3 << 30), millicpus: Some(8000), gpus: 0 };
 
 /// A sandbox that reserves 1 GiB, a quarter of its memory limit.
-fn sandbox(files: Option<KeptFiles>) -> Vec<PlannedStep> {
+pub(crate) fn sandbox(files: Option<KeptFiles>) -> Vec<PlannedStep> {
     let mut step = step("s");
     step.spec.timeout_ms = 1_000_000_000;
     step.spec.resources.memory_bytes = Some(4 << 30);

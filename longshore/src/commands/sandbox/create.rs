@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::path::Path;
 
 use longshore_client::Client;
-use longshore_client::sandboxes::Sandbox;
+use longshore_client::sandboxes::{Sandbox, network};
 use longshore_inputs::sources::{Directory, SourceError, check_not_ignored, pack_path};
 use longshore_protocol::features::CacheDir;
 use longshore_protocol::process::blocking;
@@ -47,19 +47,14 @@ pub(super) async fn create(client: &Client, new: NewSandbox) -> Result<Sandbox, 
         client.upload_project(tar.hash.as_str(), tar.file.into(), tar.bytes).await?;
         extras.project = Some(tar.hash.to_string());
     }
-    let network = match &new.network[..] {
-        [word] if word == "internet" => json!({}),
-        [word] if word == "none" => json!({ "denyOut": ["0.0.0.0/0"] }),
-        hosts => json!({ "denyOut": ["0.0.0.0/0"], "allowOut": hosts }),
-    };
     let wanted = json!({
         "templateID": new.template,
         "timeout": new.timeout.div_ceil(1000),
         "envVars": Value::from_iter(new.env),
-        "network": network,
+        "network": network(&new.network),
         "longshore": extras,
     });
-    Ok(client.create_sandbox(&wanted).await?)
+    Ok(client.create_sandbox(&wanted, None).await?)
 }
 
 fn cache(text: &str) -> CacheDir {

@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 
-use bollard::models::HealthConfig;
+use bollard::models::{HealthConfig, ImageInspect};
 use longshore_engine::{Calls, Committed, ContainerName, EngineError, Sandboxes, SnapshotForm};
 use longshore_protocol::SnapshotId;
 use longshore_supervisor::calls::{Health, Program};
@@ -17,8 +17,13 @@ impl Sandboxes for DockerEngine {
 
     async fn program(&self, container: &ContainerName) -> Result<Program, EngineError> {
         let inspected = self.parts.api.inspect(container.as_str()).await?;
-        let image = self.parts.snapshots.parent_of(container.as_str(), &inspected).await?.config.unwrap_or_default();
+        let whole = self.parts.snapshots.parent_of(container.as_str(), &inspected).await?;
+        // The host's paths, and the names that others have given the image, are not for the sandbox's tenant.
+        let shown = ImageInspect { graph_driver: None, repo_tags: None, repo_digests: None, ..whole };
+        let json = serde_json::to_string(&shown).ok();
+        let image = shown.config.unwrap_or_default();
         Ok(Program {
+            image: json,
             entrypoint: image.entrypoint,
             command: image.cmd,
             health: health(image.healthcheck.unwrap_or_default()),

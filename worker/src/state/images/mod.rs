@@ -12,8 +12,10 @@ use longshore_protocol::job::Job;
 use longshore_protocol::process::{blocking, wall_ms};
 use longshore_protocol::pull::{DEFAULT_REGISTRY, ImageRules, PinnedImage, PullPolicy, split_registry};
 use longshore_protocol::{BlobHash, ImageHash, RunId, SnapshotId};
+use tokio::time::Instant;
 
 use super::context::Context;
+use crate::metrics::IMAGE_SECONDS;
 
 /// The images of one run on this worker's Engine.
 pub(crate) struct RunImages<'a, E> {
@@ -55,11 +57,14 @@ impl<'a, E: Engine> RunImages<'a, E> {
     /// Like [`get`](Self::get), but the reference is never a bare id, which a Dockerfile cannot name.
     pub(crate) async fn get_named(&self, name: &str) -> Result<LocalImage, EngineError> {
         let reference = on_this_platform(name);
+        let began = Instant::now();
         let found = match self.rules.pinned.get(name) {
             Some(pinned) => Box::pin(self.get_pinned(reference, pinned)).await,
             None => Box::pin(self.get_by_policy(&reference)).await.map(|image| LocalImage { reference, image }),
         };
+        metrics::histogram!(IMAGE_SECONDS).record(began.elapsed());
         self.context.note_pulls();
+        self.context.host_caches.note_lookup(name, found.is_ok());
         found
             .inspect(|found| self.context.host_caches.note_image(found.image.hash))
             .map_err(|error| naming(error, name))

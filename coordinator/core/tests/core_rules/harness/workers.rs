@@ -149,6 +149,7 @@ impl TestCore {
             capacity: Capacity::default(),
             key: None,
             needs_room: Vec::new(),
+            images: Vec::new(),
             needs_secrets: Vec::new(),
             pull: None,
         }

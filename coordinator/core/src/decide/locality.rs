@@ -1,0 +1,226 @@
+//! Sends sandboxes and templates' builds to the hosts that have their image (`docs/internals/decisions/images.md`).
+//!
+//! The first copy goes to the least loaded host. Another host pulls the image if those that have it are crowded, or
+//! have been full for as long as a pull takes. No step holds a slot or memory during these pulls.
+
+use std::collections::BTreeMap;
+
+use longshore_protocol::control::Control;
+use longshore_protocol::features::Sandbox;
+use longshore_protocol::job::Base;
+use longshore_protocol::pull::{ImageKey, ImageRules};
+use longshore_protocol::{RunId, WorkerId};
+
+use super::placement::Placement;
+use super::{Core, Decision};
+use crate::fleet::Presence;
+use crate::schedule::Lane;
+use crate::state::Run;
+
+/// The longest wait for a full host while another has room. A request for a sandbox is refused after 45 s.
+const WAIT_TICKS_MAX: u64 = 30;
+
+/// From this many uses on, an image is likely to be used again, so a copy that only evens out the load pays off.
+const POPULAR_USES: usize = 10;
+
+/// So many waiting steps justify one more pull of their image at the same time.
+const STEPS_PER_PULL: usize = 16;
+
+impl Run {
+    /// Whether a step belongs to work that brings many images, each for a few steps.
+    pub(super) fn seeks_its_image(&self, index: usize) -> bool {
+        let is_meant = self.sandbox(index).is_some() || self.pipeline.labels.contains_key(Sandbox::TEMPLATE_LABEL);
+        is_meant && self.parent(index).is_none() && self.kept_files(index).is_none()
+    }
+
+    fn pull_of(&self, index: usize) -> Control {
+        let reference = self.image_name(index).reference;
+        Control::Resolve { run: self.id, reference, pull: true, images: ImageRules::default() }
+    }
+
+    fn image_key(&self, index: usize) -> ImageKey {
+        let built = self.build(index).map(|build| build.reference(&self.tenant));
+        ImageKey::of(&built.unwrap_or_else(|| self.image_name(index).reference))
+    }
+}
+
+impl Core {
+    /// The workers that could run a step, and on which an image has this presence.
+    pub(super) fn hosts_with(&self, image: ImageKey, presence: Presence, run: &Run, index: usize) -> Vec<&WorkerId> {
+        self.fleet.image_hosts.workers(image, presence).filter(|worker| self.could_get(worker, run, index)).collect()
+    }
+
+    /// The worker that should resolve an image for a step that [seeks it](Run::seeks_its_image). Concurrent requests go
+    /// to the same worker, and so share its pull.
+    pub(super) fn home_of(&self, image: ImageKey, run: &Run, index: usize) -> Option<&WorkerId> {
+        let first = |presence| self.hosts_with(image, presence, run, index).first().copied();
+        first(Presence::Here).or_else(|| first(Presence::Pulling)).or_else(|| self.next_host(image, run, index))
+    }
+
+    /// Places a step on the best host that has its image. `None` if any host is as good.
+    pub(super) fn place_beside_image(&self, run: &Run, index: usize, base: &Base) -> Option<Placement> {
+        if !run.seeks_its_image(index) || !run.steps[index].attempts.is_empty() {
+            return None;
+        }
+        // Only a tick moves a step that has a lane. Choosing again at its dispatch could go back and forth for ever.
+        let worker = match self.ready.lane_of(run.id, index).map(|lane| &**lane) {
+            Some(Lane::Worker(_, worker, _)) => Some(worker).filter(|worker| self.could_get(worker, run, index))?,
+            Some(_) => return None,
+            None => self.best_host(run, index)?,
+        };
+        Some(Placement::on_worker(&run.planned(index).spec.pool, worker.clone(), base.clone()))
+    }
+
+    fn best_host(&self, run: &Run, index: usize) -> Option<&WorkerId> {
+        // A host that has a build's base has most of the image's layers.
+        let bases =
+            run.other_images(index).filter(|_| run.build(index).is_some()).map(|it| ImageKey::of(&it.reference));
+        let images = [run.image_key(index)].into_iter().chain(bases);
+        let hosts = images.map(|image| self.hosts_with(image, Presence::Here, run, index)).find(|it| !it.is_empty())?;
+        let mut open =
+            self.slots.able(&run.planned(index).spec.pool, run.pipeline.needs).filter(|(_, it)| it.slots > 0);
+        // If every host has the image, nothing is gained by a choice.
+        open.nth(hosts.len())?;
+        let rank = |worker: &&WorkerId| (!self.could_start(worker, run, index, 0), self.backlog(worker, run, index));
+        let best = hosts.into_iter().min_by_key(rank)?;
+        // An image that cannot be pulled ahead gets to another host only with a step.
+        (self.can_pull_ahead(run, index) || self.better_host(best, run, index).is_none()).then_some(best)
+    }
+
+    /// Whether a step waits only because of where its image is, and not because the fleet is full.
+    pub(crate) fn waits_beside_image(&self, run: &Run, index: usize) -> bool {
+        let mut hosts = self.slots.able(&run.planned(index).spec.pool, run.pipeline.needs);
+        self.beside_images.contains_key(&(run.id, index)) && hosts.any(|(it, _)| self.could_start(it, run, index, 0))
+    }
+
+    /// Whether another host is pulling the image of a step that waits for a host.
+    pub(super) fn is_spreading(&self, run: &Run, index: usize) -> bool {
+        self.beside_images.contains_key(&(run.id, index))
+            && !self.hosts_with(run.image_key(index), Presence::Pulling, run, index).is_empty()
+    }
+
+    /// Called when a step begins to wait in a lane.
+    pub(super) fn note_wait_for_host(&mut self, id: RunId, index: usize, lane: &Lane) {
+        if matches!(lane, Lane::Worker(..)) && self.state.runs[&id].seeks_its_image(index) {
+            self.beside_images.entry((id, index)).or_insert(self.fleet.tick);
+        }
+    }
+
+    /// Called when a step is sent to a worker, which will then have its image.
+    pub(super) fn note_host(&mut self, id: RunId, index: usize, worker: &WorkerId, out: &mut Decision) {
+        let run = &self.state.runs[&id];
+        if !run.seeks_its_image(index) {
+            return;
+        }
+        if run.build(index).is_some() {
+            self.fleet.image_hosts.set(run.image_key(index), worker, Presence::Here, self.fleet.tick);
+        }
+        self.fleet.image_hosts.note_use(run.image_key(index));
+        if self.beside_images.remove(&(id, index)).is_some() {
+            self.spread_image(id, index, worker, 0, out);
+        }
+    }
+
+    /// On each tick, looks for other hosts for the steps that wait for one that has their image.
+    pub(super) fn spread_images(&mut self, out: &mut Decision) {
+        self.beside_images.retain(|(id, index), _| self.ready.lane_of(*id, *index).is_some());
+        let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for &(id, index) in self.beside_images.keys() {
+            if let Some(Lane::Worker(_, worker, size)) = self.ready.lane_of(id, index).map(|lane| &**lane) {
+                groups
+                    .entry((self.state.runs[&id].image_key(index), worker.clone(), *size))
+                    .or_default()
+                    .push((id, index));
+            }
+        }
+        for ((image, worker, _), steps) in groups {
+            let (id, index) = steps[0];
+            let run = &self.state.runs[&id];
+            if self.best_host(run, index).is_none_or(|best| *best != worker && self.could_start(best, run, index, 0)) {
+                for (id, index) in steps {
+                    self.leave_lane(id, index);
+                    self.changed.insert((id, index));
+                }
+                continue;
+            }
+            if self.fleet.tick.is_multiple_of(self.config.resend_ticks.into()) {
+                for silent in self.fleet.image_hosts.workers(image, Presence::Pulling) {
+                    self.tell(silent, run.pull_of(index), out);
+                }
+            }
+            self.spread_image(id, index, &worker, steps.len(), out);
+        }
+    }
+
+    /// Has more hosts pull a step's image, if that is better than waiting for `host`.
+    fn spread_image(&mut self, id: RunId, index: usize, host: &WorkerId, waiting: usize, out: &mut Decision) {
+        let run = &self.state.runs[&id];
+        if !self.can_pull_ahead(run, index) || self.is_rate_limited(&run.image_name(index).reference) {
+            return;
+        }
+        let image = run.image_key(index);
+        for _ in self.hosts_with(image, Presence::Pulling, run, index).len()..=waiting / STEPS_PER_PULL {
+            let Some(other) = self.better_host(host, run, index).cloned() else { return };
+            self.fleet.image_hosts.set(image, &other, Presence::Pulling, self.fleet.tick);
+            self.tell(&other, run.pull_of(index), out);
+        }
+    }
+
+    /// A host without the image on which a step would be better off than on `host`.
+    fn better_host(&self, host: &WorkerId, run: &Run, index: usize) -> Option<&WorkerId> {
+        let image = run.image_key(index);
+        let waited = self.beside_images.get(&(run.id, index)).map_or(0, |since| self.fleet.tick - since);
+        let is_late = waited > self.fleet.image_hosts.pull_ticks(image).min(WAIT_TICKS_MAX);
+        let slots = self.slots.of_worker(host)?.slots;
+        let is_rare = run.build(index).is_none() && self.fleet.image_hosts.uses(image) < POPULAR_USES;
+        if !is_late && (is_rare || self.load(host) < slots) {
+            return None;
+        }
+        let other = self.next_host(image, run, index)?;
+        let pulls = self.fleet.image_hosts.pulls_of(other);
+        let is_crowded = self.load(host) >= 2 * (self.backlog(other, run, index) + pulls) + slots;
+        ((is_late || is_crowded) && self.could_start(other, run, index, pulls)).then_some(other)
+    }
+
+    /// The least loaded of the hosts that could run a step, and neither have nor pull an image.
+    fn next_host(&self, image: ImageKey, run: &Run, index: usize) -> Option<&WorkerId> {
+        let hosts = &self.fleet.image_hosts;
+        let needs = self.needs(run, index);
+        let size = run.size(index);
+        let able = self.slots.transferring(&run.planned(index).spec.pool).filter(|(worker, slots)| {
+            slots.slots > 0
+                && slots.meets(needs)
+                && hosts.presence(image, worker).is_none_or(|it| it == Presence::Lacking)
+        });
+        let best = able.min_by_key(|(worker, slots)| {
+            let pulls = hosts.pulls_of(worker);
+            let is_full = slots.spare() == 0 || !slots.capacity.admits(slots.used + size.times(pulls), size);
+            (is_full, self.backlog(worker, run, index) + pulls, hosts.count_of(worker))
+        });
+        best.map(|(worker, _)| worker)
+    }
+
+    fn can_pull_ahead(&self, run: &Run, index: usize) -> bool {
+        run.build(index).is_none()
+            && self.fleet.image_hosts.workers(run.image_key(index), Presence::Lacking).next().is_none()
+    }
+
+    /// Whether a worker has a free slot, and the memory for a step after `before` others of its size.
+    fn could_start(&self, worker: &WorkerId, run: &Run, index: usize, before: usize) -> bool {
+        let size = run.size(index);
+        self.slots
+            .of_worker(worker)
+            .is_some_and(|it| it.spare() > 0 && it.capacity.admits(it.used + size.times(before), size))
+    }
+
+    /// A worker's load, and the steps like this one that wait for it.
+    fn backlog(&self, worker: &WorkerId, run: &Run, index: usize) -> usize {
+        let lane = Lane::Worker(run.planned(index).spec.pool.clone(), worker.clone(), run.size(index).class());
+        self.load(worker) + self.ready.len(&lane)
+    }
+
+    /// A worker's steps and sandboxes, including those in its queue.
+    fn load(&self, worker: &WorkerId) -> usize {
+        self.state.workers[worker].owned.len() + self.slots.of_worker(worker).map_or(0, |slots| slots.queued)
+    }
+}

@@ -1,0 +1,29 @@
+//! Serves the API of a Docker Engine on a unix socket. Each container is a sandbox on a fleet
+//! (`docs/internals/decisions/docker-api.md`).
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `server`, `socket` | accept Docker's clients, and work around their habits |
+//! | `routes` | translate requests and responses |
+//! | `table` | finds containers and images by their names |
+//! | `spec` | turns a container's settings into a request for a sandbox, or refuses them |
+//! | `container`, `exec`, `log`, `ports` | keep what Docker knows about a container, and a sandbox does not |
+//! | `process` | follows one process across restarts of the coordinator and the worker |
+//! | `fleet` | creates sandboxes, keeps them alive, and calls them |
+
+mod container;
+mod error;
+mod exec;
+mod fleet;
+mod log;
+mod ports;
+mod process;
+mod routes;
+mod server;
+mod socket;
+mod spec;
+mod table;
+
+pub use self::error::Error;
+pub use self::fleet::{Config, Fleet};
+pub use self::server::serve;
