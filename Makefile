@@ -49,7 +49,7 @@ test-scores: ## tests the scores of evaluations, and compares row results with p
 test-hosts: ## tests power cuts, full disks, busy registries and other host faults; ROWS=short runs CI's subset
 	@scripts/test-hosts.sh $(ROWS)
 
-test-docker: ## tests `docker: true`, `push` and compose files with the Docker of Debian sid; ROWS=short runs CI's subset, with a stable Engine
+test-docker: ## tests `docker: true`, `push`, compose files and `longshore docker` with the Docker of Debian sid; ROWS=short runs CI's subset, with a stable Engine
 	@scripts/test-docker.sh $(ROWS)
 
 fuzz: ## runs libFuzzer on each parser for ten minutes; FOR=60 TARGETS=proxy,rows runs less

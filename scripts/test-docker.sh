@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Tests Docker inside steps and pushes, and compares sandboxes with `docker compose`. The hosts and the steps have the
-# dockerd and containerd of Debian sid, with this machine's runc. Arguments go to pytest.
+# Tests Docker inside steps and pushes, and compares sandboxes with `docker compose`, and `longshore docker` with an
+# Engine. The hosts and the steps have the dockerd and containerd of Debian sid, with this machine's runc.
+# Arguments go to pytest.
 #
 #   test-docker.sh short     the tests that CI runs, with the Engine of newer-dockerd.sh
 #
@@ -27,7 +28,7 @@ if [ "${1:-}" = short ]; then
 else
     export PATH=$cache/docker-sid:$cache/docker-plugins:$PATH DOCKER_STORE=${DOCKER_STORE:-containerd}
 fi
-export DO_NOT_TRACK=1 OTEL_SDK_DISABLED=true
+export DO_NOT_TRACK=1 OTEL_SDK_DISABLED=true HARNESSES=$cache/docker-harnesses
 dockerd --version
 start_services docker rabbitmq,docker-1,docker-2 --host-network
 pytest_of docker tests/docker "$@"

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import requests
-from conftest import BASE, SECOND_ENGINE, api, out
+from conftest import BASE, SECOND_ENGINE, api, build, containers, docker, out
 from e2b import (
     AuthenticationException,
     NotFoundException,
@@ -155,3 +155,18 @@ def test_a_worker_is_drained_only_without_its_sandboxes(new_fleet):
     assert worker["sandboxes"] == 1 and "drained" not in listed
     box.kill()
     assert "is drained" in fleet.ok("drain", worker["worker"], "--wait", token=ADMIN)
+
+
+def test_an_evicted_template_is_built_again_without_a_failed_call(new_fleet):
+    fleet = new_fleet().start_worker()
+    before = set(docker("images", "--format", "{{.Repository}}:{{.Tag}}").split())
+    folder = fleet.write("context", {"file": "copied"})
+    name = build(Template(file_context_path=folder).from_image(BASE).copy("file", "/file").run_cmd("date +%N >/made"))
+    with Sandbox.create(name) as box:
+        made = box.files.read("/made")
+    until("the container is gone", lambda: not containers(fleet.last_container()))
+    docker(
+        "rmi", "--force", *set(docker("images", "--format", "{{.Repository}}:{{.Tag}}", "longshore/*").split()) - before
+    )
+    with Sandbox.create(name) as box:
+        assert box.files.read("/file") == "copied" and box.files.read("/made") != made
