@@ -12,6 +12,7 @@
 mod celery;
 mod client;
 mod failure;
+mod fake_workers;
 mod figure;
 mod follow;
 mod kept;
@@ -39,14 +40,14 @@ use crate::kept::Kept;
 use crate::measure::Measurement;
 use crate::options::{Options, Rows, USAGE};
 use crate::rows::Name;
-use crate::rows::{core_scale, noop};
+use crate::rows::core_scale;
 use crate::testbed::{Testbed, output_of};
 
 #[tokio::main]
 async fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
-    if args.first().is_some_and(|arg| arg == noop::WORKERS_COMMAND) {
-        return exit_code(noop::workers(&args[1..]).await.map(|()| Vec::new()));
+    if args.first().is_some_and(|arg| arg == fake_workers::COMMAND) {
+        return exit_code(fake_workers::run(&args[1..]).await.map(|()| Vec::new()));
     }
     if args.first().is_some_and(|arg| arg == core_scale::COMMAND) {
         return exit_code(core_scale::print_measurement(&args[1..]).map(|()| Vec::new()));

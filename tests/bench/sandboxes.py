@@ -1,11 +1,13 @@
-"""Uses sandboxes by E2B's SDK, or containers by Docker's, and prints figures. Neither side has a network.
+"""Uses sandboxes by E2B's SDK, or containers by Docker's, and prints figures.
 
 sandboxes.py ours|docker work IMAGE DIRECTORY   ms: a command (twice), two kinds of start, a fork, a file in and out
 sandboxes.py ours|docker idle IMAGE COUNT       MiB for each idle one; ms of a command beside them, and alone
+sandboxes.py docker instance IMAGE              ms of a container as SWE-bench uses it; only this has a network
 sandboxes.py rex - IMAGE                        ms of a command by SWE-ReX
 """
 
 import asyncio
+import io
 import os
 import statistics
 import sys
@@ -150,6 +152,25 @@ def work(side, image, folder):
     return command, command, in_use, new, fork, put, get
 
 
+def instance(_, image):
+    def once():
+        container = engine.containers.create(image, "tail -f /dev/null", user="root", detach=True)
+        container.start()
+        for name in ("patch.diff", "eval.sh"):
+            with tarfile.open(fileobj=(tar := io.BytesIO()), mode="w") as archive:
+                archive.add(__file__, name)
+            container.put_archive("/tmp", tar.getvalue())
+            for _ in range(3):
+                assert container.exec_run(["cat", f"/tmp/{name}"]) == (0, Path(__file__).read_bytes())
+        container.remove(force=True)
+
+    times = []
+    for _ in range(STARTS):
+        time.sleep(REST_S)
+        times.append(timed(once)[0])
+    return [statistics.median(times)]
+
+
 def memory_mib():
     """The memory of all processes except this one. Shared pages count once."""
     kib = 0
@@ -208,4 +229,6 @@ who, what, *arguments = sys.argv[1:]
 if who == "rex":
     print(asyncio.run(rex_ms(*arguments)))
 else:
-    print(*{"work": work, "idle": idle}[what]({"ours": Ours, "docker": Docker}[who](), *arguments))
+    print(
+        *{"work": work, "idle": idle, "instance": instance}[what]({"ours": Ours, "docker": Docker}[who](), *arguments)
+    )

@@ -147,7 +147,7 @@ async fn with_outputs(testbed: &Testbed, rows: u64) -> Result<Vec<f64>> {
     passed(&fleet, run, rows).await?;
     client::http()?.post(fleet.url("/v1/gc")).timeout(PATIENCE).send().await?.error_for_status()?;
     let peak = peak_mib(fleet.coordinator().pid())?;
-    noop::stop_workers(workers).await?;
+    workers.stop().await?;
     fleet.kill_coordinator().await;
     Ok(vec![peak])
 }
@@ -173,7 +173,7 @@ async fn run(testbed: &Testbed, rows: u64) -> Result<(Vec<f64>, f64)> {
     let peak = peak_mib(fleet.coordinator().pid())?.max(peak_before);
     let pages = pages_ms(&fleet, run).await?;
     let records = count_records(&fleet, run).await?;
-    noop::stop_workers(workers).await?;
+    workers.stop().await?;
     fleet.kill_coordinator().await;
     if records != rows {
         return Err(Failure::new(format!("{rows} rows have {records} results")));

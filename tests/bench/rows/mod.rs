@@ -13,10 +13,11 @@ mod handover;
 mod idle;
 mod inject;
 mod logs;
+mod many_images;
 mod million;
 mod moves;
 mod noisy;
-pub(crate) mod noop;
+mod noop;
 mod output;
 mod outputs;
 mod page;
@@ -70,6 +71,8 @@ pub(crate) enum Name {
     Download,
     Sandboxes,
     IdleSandboxes,
+    Instance,
+    ManyImages,
     Push,
     Reports,
     DataFiles,
@@ -126,6 +129,8 @@ impl Name {
             Self::Download => download::Download::FIGURES,
             Self::Sandboxes => sandboxes::Sandboxes::FIGURES,
             Self::IdleSandboxes => sandboxes::IdleSandboxes::FIGURES,
+            Self::Instance => sandboxes::Instance::FIGURES,
+            Self::ManyImages => many_images::ManyImages::FIGURES,
             Self::Push => push::Push::FIGURES,
             Self::Reports => reports::Reports::FIGURES,
             Self::DataFiles => data_files::DataFiles::FIGURES,
@@ -170,6 +175,8 @@ impl Name {
             Self::Download => measure::<download::Download>(testbed, runs).await,
             Self::Sandboxes => measure::<sandboxes::Sandboxes>(testbed, runs).await,
             Self::IdleSandboxes => measure::<sandboxes::IdleSandboxes>(testbed, runs).await,
+            Self::Instance => measure::<sandboxes::Instance>(testbed, runs).await,
+            Self::ManyImages => measure::<many_images::ManyImages>(testbed, runs).await,
             Self::Push => measure::<push::Push>(testbed, runs).await,
             Self::Reports => measure::<reports::Reports>(testbed, runs).await,
             Self::DataFiles => measure::<data_files::DataFiles>(testbed, runs).await,

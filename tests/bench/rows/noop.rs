@@ -1,26 +1,18 @@
 //! Steps that do nothing: the cost of the queue itself. The workers have a fake Engine and a process of their own;
 //! everything else is real.
 
-use std::process::Stdio;
-use std::sync::Arc;
 use std::time::Duration;
 
-use longshore_fake_engine::FakeEngine;
-use longshore_protocol::broker::Broker as _;
-use longshore_protocol::broker::amqp::AmqpBroker;
 use longshore_tests::Fleet;
 use longshore_wire::runs::RunList;
-use longshore_worker::{BlobSource, Config, Worker};
-use tokio::io::{AsyncBufReadExt as _, BufReader};
-use tokio::process::{Child, Command};
-use tokio_util::sync::CancellationToken;
 
 use crate::celery::{self, Celery};
 use crate::client;
-use crate::failure::{Failure, Result};
+use crate::failure::Result;
+use crate::fake_workers::FakeWorkers;
 use crate::figure::{Figure, Goal};
 use crate::measure::Row;
-use crate::testbed::{Testbed, path_str};
+use crate::testbed::Testbed;
 
 /// Enough steps to keep either Longshore or Celery busy for several seconds.
 const STEPS: usize = 3_000;
@@ -45,7 +37,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 pub(crate) struct Noop {
     fleet: Fleet,
-    workers: Child,
+    workers: FakeWorkers,
     celery: Celery,
     /// Celery's tasks a second with 1 to 4 processes.
     tried: Vec<f64>,
@@ -115,64 +107,13 @@ impl Row for Noop {
     }
 
     async fn finish(mut self) -> Result<()> {
-        stop_workers(self.workers).await?;
+        self.workers.stop().await?;
         self.celery.stop().await?;
         self.fleet.kill_coordinator().await;
         Ok(())
     }
 }
 
-pub(super) async fn start_workers(testbed: &Testbed, fleet: &Fleet) -> Result<Child> {
-    let dir = testbed.work_dir("noop")?;
-    let mut child = Command::new(std::env::current_exe()?)
-        .args([WORKERS_COMMAND, fleet.amqp(), fleet.prefix(), &fleet.url(""), path_str(&dir)?])
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()?;
-    let stdout = child.stdout.take().ok_or_else(|| Failure::new("the workers' output is piped"))?;
-    let ready = BufReader::new(stdout).lines().next_line().await?;
-    if ready.as_deref() != Some("ready") {
-        return Err(Failure::new("the workers did not start"));
-    }
-    fleet.until_workers("every worker", |seen| seen.iter().filter(|w| w.alive).count() == WORKERS).await;
-    Ok(child)
-}
-
-/// Stops the workers by closing their stdin.
-pub(super) async fn stop_workers(mut workers: Child) -> Result<()> {
-    drop(workers.stdin.take());
-    workers.wait().await?;
-    Ok(())
-}
-
-/// The hidden command with which this program starts itself for [`workers`].
-pub(crate) const WORKERS_COMMAND: &str = "noop-workers";
-
-/// Runs workers with fake Engines until stdin is closed. Arguments: AMQP PREFIX COORDINATOR DIR.
-pub(crate) async fn workers(args: &[String]) -> Result<()> {
-    let [amqp, prefix, coordinator, dir] = args else {
-        return Err(Failure::new("AMQP PREFIX COORDINATOR DIR"));
-    };
-    let shutdown = CancellationToken::new();
-    let mut running = Vec::new();
-    for n in 0..WORKERS {
-        let blobs = BlobSource::Http { coordinator: coordinator.clone(), token: None };
-        let dir = std::path::Path::new(dir).join(n.to_string());
-        let config = Config { slots: SLOTS, ..Config::new(prefix.clone(), dir, blobs) };
-        let broker = AmqpBroker::new(amqp, "longshore bench").map_err(|error| Failure::new(error.reason()))?;
-        let worker = Worker::open(config, Arc::new(broker.clone()), FakeEngine::new(format!("nothing-{n}"))).await?;
-        let mut ready = worker.ready();
-        let task = tokio::spawn(worker.run(shutdown.clone()));
-        ready.wait_for(|ready| *ready).await?;
-        running.push((task, broker));
-    }
-    println!("ready");
-    tokio::task::spawn_blocking(|| std::io::copy(&mut std::io::stdin(), &mut std::io::sink())).await??;
-    shutdown.cancel();
-    for (task, broker) in running {
-        task.await??;
-        broker.close().await;
-    }
-    Ok(())
+pub(super) async fn start_workers(testbed: &Testbed, fleet: &Fleet) -> Result<FakeWorkers> {
+    FakeWorkers::start(testbed, fleet, WORKERS, SLOTS).await
 }

@@ -18,6 +18,8 @@ const SETTINGS: &str = "Both sides are controlled from Python and run commands w
 
 pub(crate) struct Sandboxes(Clients);
 
+pub(crate) struct Instance(Clients);
+
 pub(crate) struct IdleSandboxes {
     clients: Clients,
     /// A second Docker Engine for the baseline, which Longshore's containers have not made grow.
@@ -97,6 +99,43 @@ impl Row for Sandboxes {
 impl Sandboxes {
     async fn work(&self, side: &str) -> Result<Vec<f64>> {
         self.0.run(&[side, "work", IMAGE, path_str(&self.0.testbed.dir.join("work/sandboxes"))?]).await
+    }
+}
+
+impl Row for Instance {
+    const FIGURES: &'static [Figure] = &[ms(
+        "docker-instance",
+        "a container as SWE-bench uses it, through `longshore docker`: create, two files in, six commands, remove",
+        "the same calls of Docker's SDK to a plain Engine",
+        0.4,
+    )];
+
+    async fn set_up(testbed: &Testbed) -> Result<Self> {
+        Clients::start(testbed, &[]).await.map(Self)
+    }
+
+    async fn ours(&mut self) -> Result<Vec<f64>> {
+        let Clients { testbed, fleet } = &self.0;
+        let mut command = Command::new(longshore_tests::binary::longshore());
+        command.args(["docker", "--coordinator", &fleet.url(""), "--"]);
+        command.arg(testbed.venv.join("bin/python")).arg(Testbed::sources().join("sandboxes.py"));
+        Ok(vec![testbed::output_of(command.args(["docker", "instance", IMAGE])).await?.trim().parse()?])
+    }
+
+    async fn baseline(&mut self) -> Result<Vec<f64>> {
+        self.0.run(&["docker", "instance", IMAGE]).await
+    }
+
+    fn settings(&self) -> String {
+        "The time is the median of 5 containers that are 1 s apart. Both sides have their default network, and the \
+         commands are trivial. The container is removed by force, without swebench's `stop`, which takes 15 s on a plain \
+         Engine. Longshore's worker deletes the container after the call has returned."
+            .to_owned()
+    }
+
+    async fn finish(self) -> Result<()> {
+        testbed::stop(self.0.fleet).await;
+        Ok(())
     }
 }
 
