@@ -20,6 +20,7 @@ PANELS = [
 MAY_STAY_AT_ZERO = {
     "Runs that the fleet failed",
     "Sandboxes",
+    "Images pulled per minute",
     "Sandboxes that end per minute",
     "Snapshots moved between hosts",
     "Stale messages per minute",

@@ -123,3 +123,23 @@ rows:
         unit: Bps
         queries:
           "{{direction}}": sum by (direction) (rate(longshore_worker_transfer_bytes_total{instance=~"$host"}[$r]))
+  Do hosts have the images that they need?:
+    - - title: Images pulled per minute
+        about: Pulls should be spread over the hosts, and stop once each image is on one of them.
+        unit: short
+        stacked: true
+        queries:
+          "{{instance}}": 60 * rate(longshore_worker_image_downloads_total{instance=~"$host"}[$r])
+      - title: Image hits
+        about: The share of starts from an image that did not cost a pull.
+        unit: percentunit
+        max: 1
+        queries:
+          hits: >-
+            clamp_min(1 - sum(rate(longshore_worker_image_downloads_total{instance=~"$host"}[$r]))
+            / (sum(rate(longshore_worker_image_pulls_total{instance=~"$host"}[$r])) > 0), 0)
+      - title: Wait for an image, 95th percentile
+        about: How long a host took to find an image or to pull it.
+        unit: s
+        queries:
+          "{{instance}}": p95(longshore_worker_image_wait_seconds{instance=~"$host"}) by (instance)
