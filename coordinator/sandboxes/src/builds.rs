@@ -228,8 +228,12 @@ impl Sandboxes {
         by: &Caller,
         run: RunId,
         order: &BuildOrder,
-        steps: Vec<PlannedStep>,
+        mut steps: Vec<PlannedStep>,
     ) -> Result<(), SandboxError> {
+        // Until the next heartbeat, the cache would offer the lost snapshot again.
+        if let Some((last, lost)) = steps.last_mut().zip(order.replaces) {
+            last.spec.env.insert("LONGSHORE_REPLACES".to_owned(), lost.to_string());
+        }
         let name = order.names.first().map(ToString::to_string).unwrap_or_default();
         self.submit(by, run, pipeline("template", Sandbox::TEMPLATE_LABEL, &name, steps)).await.map(drop)
     }
