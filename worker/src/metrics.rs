@@ -346,6 +346,8 @@ pub const BUCKETS: &[(&str, &[f64])] = &[
     ),
     // The buckets range from a layer of a megabyte to gigabytes over a slow network.
     (TRANSFER_SECONDS, &[0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 180.0, 600.0]),
+    // The buckets range from a local image to gigabytes from a registry.
+    (IMAGE_SECONDS, &[0.01, 0.1, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 180.0, 600.0]),
     call_limits::WAIT_BUCKETS,
     // The buckets range from 0.3 s, with a free slot and a local image, to an hour in a pool's queue.
     (QUEUE_TO_START_SECONDS, &[0.1, 0.2, 0.3, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 300.0, 900.0, 3600.0]),
