@@ -18,7 +18,7 @@ PREPARE = """
 mkdir -p /testbed /usr/local/bin; cd /testbed; echo old >value
 git init -q; git add value; git -c user.name=test -c user.email=test commit -qm first
 printf '#!/bin/sh\nPYTHONPATH=/rex exec python3 -m swerex.server "$@"' >/usr/local/bin/swerex-remote
-chmod +x /usr/local/bin/swerex-remote; swerex-remote --version
+chmod +x /usr/local/bin/swerex-remote; python3 -m compileall -q /rex; swerex-remote --version
 """
 EVALUATE = """#!/bin/bash
 set -uxo pipefail
@@ -33,6 +33,8 @@ python3 -c 'print("PASSED" if open("value").read() == "right\\n" else "FAILED", 
 def task_image(tmp_path_factory):
     source = docker("create", "--user", "root", host_image("sandbox"), "sh", "-ec", PREPARE)
     docker("cp", *CLIENTS.with_name("docker-rex").glob("lib/*/site-packages"), f"{source}:/rex")
+    for library in ("libgcc_s.so.1", "librt.so.1", "libpthread.so.0", "libdl.so.2"):  # pydantic's wheel links them
+        docker("cp", "--follow-link", next(Path("/usr/lib").glob(f"*-linux-gnu/{library}")), f"{source}:/usr/lib/")
     docker("start", "--attach", source)
     docker("commit", source, IMAGE)
     docker("rm", source)
