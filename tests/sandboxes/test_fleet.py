@@ -161,7 +161,8 @@ def test_an_evicted_template_is_built_again_without_a_failed_call(new_fleet):
     fleet = new_fleet().start_worker()
     before = set(docker("images", "--format", "{{.Repository}}:{{.Tag}}").split())
     folder = fleet.write("context", {"file": "copied"})
-    name = build(Template(file_context_path=folder).from_image(BASE).copy("file", "/file").run_cmd("date +%N >/made"))
+    template = Template(file_context_path=folder).from_image(BASE).copy("file", "/file")
+    name = build(template.run_cmd("cat /proc/sys/kernel/random/uuid >/made"))
     with Sandbox.create(name) as box:
         made = box.files.read("/made")
     until("the container is gone", lambda: not containers(fleet.last_container()))
