@@ -1,4 +1,4 @@
-//! One process in a sandbox. It starts once, and no byte of its output is repeated or silently lost.
+//! Runs a process in a sandbox. The process starts once, and no byte of its output is repeated or silently lost.
 
 use std::sync::{Arc, OnceLock};
 

@@ -20,7 +20,7 @@ pub struct Shape {
     /// Directories in memory, each with its size in bytes.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub tmpfs: BTreeMap<String, u64>,
-    /// Those of the directories in memory whose files cannot be executed, as is the default in a compose file.
+    /// The tmpfs mounts that are `noexec`, which is the default in a compose file.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub noexec: Vec<String>,
     /// Limits by their names in `setrlimit(2)`, such as `nofile`. Each value sets both the soft and the hard limit, and
