@@ -16,7 +16,7 @@ use crate::ids::{EngineId, Incarnation, PoolName, RunId, WorkerId};
 use crate::observed::Observed;
 use crate::outcome::Outcome;
 use crate::output::Offsets;
-use crate::pull::PullPolicy;
+use crate::pull::{ImageKey, PullPolicy};
 use crate::reuse::ContainerUse;
 use crate::secret::PublicKey;
 use crate::snapshot::SnapshotId;
@@ -73,6 +73,9 @@ pub enum Event {
         /// The image's id on the sender's Engine.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         id: Option<String>,
+        /// The keys of the image's layers, lowest first.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        layers: Vec<ImageKey>,
         /// Whether the registry refused the pull with status 429.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         rate_limited: bool,

@@ -82,11 +82,25 @@ pub fn split_registry(reference: &str) -> (&str, &str) {
 pub struct ImageKey(u32);
 
 impl ImageKey {
-    /// The key of a reference.
+    /// The key of a reference. A digest after a tag is ignored.
     pub fn of(reference: &str) -> Self {
         let (registry, path) = split_registry(reference);
+        let path = path.split('@').next().filter(|name| name.contains(':')).unwrap_or(path);
         let path = path.trim_start_matches("library/").trim_end_matches(":latest");
-        let [a, b, c, d, ..] = *blake3::hash(format!("{registry}/{path}").as_bytes()).as_bytes();
+        Self::of_text(&format!("{registry}/{path}"))
+    }
+
+    /// The key of all images whose names differ only in their tag or in a number at the end, as those of an
+    /// evaluation's tasks for one project do.
+    pub fn of_family(reference: &str) -> Self {
+        let (registry, path) = split_registry(reference);
+        let repository = path.split([':', '@']).next().unwrap_or(path).trim_start_matches("library/");
+        Self::of_text(&format!("{registry}/{}*", repository.trim_end_matches(|it: char| it.is_ascii_digit())))
+    }
+
+    /// The key of a text that has only one spelling, such as a layer's digest.
+    pub fn of_text(text: &str) -> Self {
+        let [a, b, c, d, ..] = *blake3::hash(text.as_bytes()).as_bytes();
         Self(u32::from_le_bytes([a, b, c, d]))
     }
 }

@@ -15,8 +15,8 @@ use parking_lot::Mutex;
 pub(crate) struct HostCacheUses {
     /// The time of each cache's or image's last use, in ms since the Unix epoch, keyed by [`HostCache::name`].
     pub(crate) times: watch::Sender<BTreeMap<String, u64>>,
-    /// The images that this process has found on the Engine, whoever has put them there.
-    found: Mutex<BTreeSet<ImageKey>>,
+    /// The images that this process has found on the Engine, whoever has put them there, each with its family.
+    found: Mutex<BTreeMap<ImageKey, ImageKey>>,
 }
 
 impl HostCacheUses {
@@ -24,19 +24,19 @@ impl HostCacheUses {
     pub(crate) fn note_lookup(&self, reference: &str, is_here: bool) {
         let mut found = self.found.lock();
         if is_here && found.len() < IMAGES_MAX {
-            found.insert(ImageKey::of(reference));
+            found.insert(ImageKey::of(reference), ImageKey::of_family(reference));
         } else if !is_here {
             found.remove(&ImageKey::of(reference));
         }
     }
 
-    /// The images to list in a heartbeat.
+    /// The images and families to list in a heartbeat.
     pub(crate) fn images(&self) -> Vec<ImageKey> {
         let key = |name: &String| match HostCache::parse(name) {
             Some(built @ HostCache::Image(_)) => Some(ImageKey::of(built.as_planned().name())),
             _ => HostCache::parse_pulled(name).map(|(reference, _)| ImageKey::of(reference)),
         };
-        let mut all = self.found.lock().clone();
+        let mut all: BTreeSet<_> = self.found.lock().iter().flat_map(|(image, family)| [*image, *family]).collect();
         all.extend(self.times.borrow().keys().filter_map(key));
         all.into_iter().take(IMAGES_MAX).collect()
     }

@@ -8,8 +8,7 @@ use longshore_engine::{Engine, EngineError};
 use longshore_protocol::dockerfile::{PlatformBase, on_this_platform};
 use longshore_protocol::event::Event;
 use longshore_protocol::process::Tasks;
-use longshore_protocol::pull::ImageRules;
-use longshore_protocol::pull::PinnedImage;
+use longshore_protocol::pull::{ImageKey, ImageRules, PinnedImage};
 use longshore_protocol::transfer::{Fetch, Push, Transfer, TransferEnd, TransferFault};
 use longshore_protocol::{RunId, SnapshotId};
 use parking_lot::{Mutex, MutexGuard};
@@ -158,21 +157,24 @@ async fn resolve<E: Engine>(images: &RunImages<'_, E>, name: &str, pull: bool) -
     }
     let found =
         found.inspect_err(|error| tracing::info!(reference = name, %error, "cannot resolve an image")).ok().flatten();
+    let (found, layers) = found.unzip();
+    let layers = layers.unwrap_or_default();
     let image = found.as_ref().map(|found| found.image).inspect(|hash| images.context.host_caches.note_image(*hash));
     images.context.host_caches.note_lookup(name, image.is_some());
     let id = found.as_ref().and_then(|found| found.id.clone());
     let digest = found.and_then(|found| found.digest);
-    Event::Resolved { run: images.run, reference: name.to_owned(), image, digest, id, rate_limited }
+    Event::Resolved { run: images.run, reference: name.to_owned(), image, digest, id, layers, rate_limited }
 }
 
+/// An image, and the keys of its layers.
 async fn describe<E: Engine>(
     images: &RunImages<'_, E>,
     name: &str,
     pull: bool,
-) -> Result<Option<PinnedImage>, EngineError> {
+) -> Result<Option<(PinnedImage, Vec<ImageKey>)>, EngineError> {
     if let Some(base) = PlatformBase::parse(name) {
         return if pull || base.is_native() {
-            Box::pin(images.pin_platform_base(base)).await.map(Some)
+            Box::pin(images.pin_platform_base(base)).await.map(|pinned| Some((pinned, Vec::new())))
         } else {
             Ok(None)
         };
@@ -185,5 +187,8 @@ async fn describe<E: Engine>(
     }
     // Check the image even after a pull, because a pull does not repair an image that lost a layer.
     let found = images.context.retrying("find_image", || images.context.engine.find_image(&reference)).await?;
-    Ok(found.map(|found| PinnedImage { image: found.image.hash, digest: found.digest, id: Some(found.image.id.0) }))
+    Ok(found.map(|found| {
+        let layers = found.layers.iter().map(|layer| ImageKey::of_text(&layer.to_string())).collect();
+        (PinnedImage { image: found.image.hash, digest: found.digest, id: Some(found.image.id.0) }, layers)
+    }))
 }

@@ -40,11 +40,6 @@ impl Core {
             _ => None,
         };
         match placed {
-            Some((JobQueue::Worker(worker), base)) if self.pulls.contains(id, index) => {
-                let (row, base) = self.row_for(&worker, id, index).unwrap_or((index, base));
-                self.send_job(id, row, JobQueue::Worker(worker.clone()), base, now, out);
-                self.assign_group(&worker, id, row);
-            }
             Some((queue, base)) => self.send_job(id, index, queue, base, now, out),
             None => {
                 self.leave_lane(id, index);

@@ -61,10 +61,11 @@ impl Core {
                 self.note_presence(sender.worker, reference, false);
                 self.on_resolve_refused(sender.worker, *run, reference, out);
             }
-            Event::Resolved { run, reference, image, digest, id, rate_limited: false } => {
+            Event::Resolved { run, reference, image, digest, id, layers, rate_limited: false } => {
                 let engine = self.state.workers[sender.worker].hello.engine.clone();
                 let found = image.map(|image| ResolvedImage { image, engine, digest: digest.clone(), id: id.clone() });
                 self.note_presence(sender.worker, reference, found.is_some());
+                self.fleet.image_hosts.note_layers(reference, layers, sender.worker, self.fleet.tick);
                 self.on_resolved(sender.worker, *run, reference, found.as_ref(), now, out);
             }
             Event::Records { records } | Event::Hello(Hello { records, .. }) => {
@@ -202,7 +203,6 @@ impl Core {
             let AttemptId { run, execution, attempt } = claim.clone();
             let container = started.container.clone();
             self.append(Entry::Started { run, execution, attempt, container }, now, out);
-            self.pull_ahead(sender.worker, run, key.step, out);
         }
     }
 

@@ -44,7 +44,6 @@ impl Core {
         if let Lane::Engine(_, engine, _) = &lane {
             self.add_demand(id, index, Some(engine.clone()), now);
         }
-        self.note_image_of_row(id, index, &lane);
         self.note_wait_for_host(id, index, &lane);
         self.ready.put(lane, &step, self.state.step(id, index).ready_at);
     }
@@ -70,7 +69,7 @@ impl Core {
                 too_large = sized;
                 break;
             }
-            if self.yields(&lane, &step) {
+            if self.stays_movable(&lane, &step) || self.yields(&lane, &step) {
                 // If no slot is free, the lane is checked again when one becomes free.
                 if self.has_free_slot(&lane) {
                     self.yielding.entry(lane.pool().clone()).or_default().insert(lane.clone());
@@ -103,6 +102,11 @@ impl Core {
         for lane in self.yielding.remove(pool).unwrap_or_default() {
             self.ready.mark_changed(lane);
         }
+    }
+
+    /// A queued job cannot move, and a step must not wait for its image's host behind a long step.
+    fn stays_movable(&self, lane: &Lane, step: &ReadyStep) -> bool {
+        self.beside_images.contains_key(&(step.run, step.step)) && !self.has_free_slot(lane)
     }
 
     /// Whether `step` must wait so that a step from another lane (waiting line) can have the slot. Fairness between
@@ -222,11 +226,7 @@ impl Core {
 
     pub(super) fn worker_has_room(&self, pool: &PoolName, worker: &WorkerId, sized: Option<&SizedStep>) -> bool {
         let Some(slots) = self.slots.of_worker(worker).filter(|slots| slots.pool == *pool) else { return false };
-        // A queued job cannot move, and a sandbox must not wait for its image's host behind a long step.
-        let is_movable = |it: &SizedStep| self.beside_images.contains_key(&(it.wants.step.run, it.wants.step.step));
-        (slots.spare() > 0 || !sized.is_some_and(is_movable))
-            && slots.has_room(self.slots.of_pool(pool), self.queued_in(pool))
-            && self.may_queue(worker, sized)
+        slots.has_room(self.slots.of_pool(pool), self.queued_in(pool)) && self.may_queue(worker, sized)
     }
 
     /// Returns the older run in the same concurrency group that must finish before this run can start.
@@ -251,7 +251,6 @@ impl Core {
         if self.ready.lane_of(id, index).is_none() {
             return;
         }
-        self.pulls.remove(id, index);
         let step = ready_step(&self.state.runs[&id], id, index);
         if let Some(lane) = self.ready.remove(&step) {
             self.shares.stops_waiting(lane.pool(), &step.tenant, id);
@@ -313,7 +312,6 @@ impl Core {
             // The worker has left, changed its pool or Docker Engine, changed its capacity or stopped taking steps, so
             // the steps that wait for it are placed again.
             self.drop_reservations(id);
-            self.pulls.release(id);
             self.place_again(&Lane::Worker(pool.clone(), id.clone(), Size::NONE));
             self.place_again(&Lane::Engine(pool, engine, Size::NONE));
         }

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use longshore_protocol::capabilities::Capability;
 use longshore_protocol::control::Control;
 use longshore_protocol::pull::{ImageKey, ImageRules, PullPolicy};
-use longshore_protocol::{BlobHash, ExecutionId, RunId, SnapshotId, WorkerId};
+use longshore_protocol::{ExecutionId, RunId, SnapshotId, WorkerId};
 
 use super::{Core, Decision};
 use crate::fleet::Presence;
@@ -134,17 +134,9 @@ impl Core {
         let workers = || self.slots.transferring(pool).filter(|(_, slots)| !needs_policy || knows_policy(slots));
         let mut open = workers().filter(|(_, slots)| slots.slots > 0);
         let image = ImageKey::of(&question.1.reference);
-        let has_it = |worker| self.fleet.image_hosts.presence(image, worker) == Some(Presence::Here);
         let seeks_image = run.seeks_its_image(index);
-        let open = if run.has_image_of_row(index) {
-            // Unless a worker has the image, choose one by hash, so that a data set's images are spread over the
-            // workers. One host could not hold them all.
-            let able = open.filter(|(worker, _)| self.could_get(worker, run, index));
-            able.max_by_key(|(worker, _)| {
-                (has_it(*worker), BlobHash::of(format!("{worker} {}", question.1.reference).as_bytes()))
-            })
-        } else if seeks_image {
-            let home = self.home_of(image, run, index);
+        let open = if seeks_image {
+            let home = self.home_of(&question.1.reference, run, index);
             open.min_by_key(|(worker, _)| Some(*worker) != home)
         } else {
             open.next()

@@ -1,4 +1,5 @@
-//! Sends sandboxes and templates' builds to the hosts that have their image (`docs/internals/decisions/images.md`).
+//! Sends sandboxes, templates' builds and rows that name their image to the hosts that have the image
+//! (`docs/internals/decisions/images.md`).
 //!
 //! The first copy goes to the least loaded host. Another host pulls the image if those that have it are crowded, or
 //! have been full for as long as a pull takes. No step holds a slot or memory during these pulls.
@@ -14,7 +15,7 @@ use longshore_protocol::{RunId, WorkerId};
 use super::placement::Placement;
 use super::{Core, Decision};
 use crate::fleet::Presence;
-use crate::schedule::Lane;
+use crate::schedule::{Lane, WorkerSlots};
 use crate::state::Run;
 
 /// The longest wait for a full host while another has room. A request for a sandbox is refused after 45 s.
@@ -29,7 +30,9 @@ const STEPS_PER_PULL: usize = 16;
 impl Run {
     /// Whether a step belongs to work that brings many images, each for a few steps.
     pub(super) fn seeks_its_image(&self, index: usize) -> bool {
-        let is_meant = self.sandbox(index).is_some() || self.pipeline.labels.contains_key(Sandbox::TEMPLATE_LABEL);
+        let is_meant = self.has_image_of_row(index)
+            || self.sandbox(index).is_some()
+            || self.pipeline.labels.contains_key(Sandbox::TEMPLATE_LABEL);
         is_meant && self.parent(index).is_none() && self.kept_files(index).is_none()
     }
 
@@ -38,9 +41,12 @@ impl Run {
         Control::Resolve { run: self.id, reference, pull: true, images: ImageRules::default() }
     }
 
+    fn sought_image(&self, index: usize) -> String {
+        self.build(index).map_or_else(|| self.image_name(index).reference, |build| build.reference(&self.tenant))
+    }
+
     fn image_key(&self, index: usize) -> ImageKey {
-        let built = self.build(index).map(|build| build.reference(&self.tenant));
-        ImageKey::of(&built.unwrap_or_else(|| self.image_name(index).reference))
+        ImageKey::of(&self.sought_image(index))
     }
 }
 
@@ -52,8 +58,8 @@ impl Core {
 
     /// The worker that should resolve an image for a step that [seeks it](Run::seeks_its_image). Concurrent requests go
     /// to the same worker, and so share its pull.
-    pub(super) fn home_of(&self, image: ImageKey, run: &Run, index: usize) -> Option<&WorkerId> {
-        let first = |presence| self.hosts_with(image, presence, run, index).first().copied();
+    pub(super) fn home_of(&self, image: &str, run: &Run, index: usize) -> Option<&WorkerId> {
+        let first = |presence| self.hosts_with(ImageKey::of(image), presence, run, index).first().copied();
         first(Presence::Here).or_else(|| first(Presence::Pulling)).or_else(|| self.next_host(image, run, index))
     }
 
@@ -112,10 +118,11 @@ impl Core {
         if !run.seeks_its_image(index) {
             return;
         }
+        let image = run.image_key(index);
         if run.build(index).is_some() {
-            self.fleet.image_hosts.set(run.image_key(index), worker, Presence::Here, self.fleet.tick);
+            self.fleet.image_hosts.set(image, worker, Presence::Here, self.fleet.tick);
         }
-        self.fleet.image_hosts.note_use(run.image_key(index));
+        self.fleet.image_hosts.note_use(image);
         if self.beside_images.remove(&(id, index)).is_some() {
             self.spread_image(id, index, worker, 0, out);
         }
@@ -176,17 +183,19 @@ impl Core {
         if !is_late && (is_rare || self.load(host) < slots) {
             return None;
         }
-        let other = self.next_host(image, run, index)?;
+        let other = self.next_host(&run.sought_image(index), run, index)?;
         let pulls = self.fleet.image_hosts.pulls_of(other);
         let is_crowded = self.load(host) >= 2 * (self.backlog(other, run, index) + pulls) + slots;
         ((is_late || is_crowded) && self.could_start(other, run, index, pulls)).then_some(other)
     }
 
-    /// The least loaded of the hosts that could run a step, and neither have nor pull an image.
-    fn next_host(&self, image: ImageKey, run: &Run, index: usize) -> Option<&WorkerId> {
+    /// The least loaded of the hosts that could run a step, and neither have nor pull an image. A host with most
+    /// of the image's layers may be ahead of the others by as many steps as it has slots.
+    fn next_host(&self, reference: &str, run: &Run, index: usize) -> Option<&WorkerId> {
         let hosts = &self.fleet.image_hosts;
         let needs = self.needs(run, index);
-        let size = run.size(index);
+        let image = ImageKey::of(reference);
+        let family = Some(ImageKey::of_family(reference)).filter(|family| hosts.shares_layers(*family));
         let able = self.slots.transferring(&run.planned(index).spec.pool).filter(|(worker, slots)| {
             slots.slots > 0
                 && slots.meets(needs)
@@ -194,8 +203,10 @@ impl Core {
         });
         let best = able.min_by_key(|(worker, slots)| {
             let pulls = hosts.pulls_of(worker);
-            let is_full = slots.spare() == 0 || !slots.capacity.admits(slots.used + size.times(pulls), size);
-            (is_full, self.backlog(worker, run, index) + pulls, hosts.count_of(worker))
+            let is_full = !self.could_start(worker, run, index, pulls);
+            let lacks_layers = family.is_some_and(|family| hosts.presence(family, worker).is_none());
+            let load = self.backlog(worker, run, index) + pulls + if lacks_layers { slots.slots } else { 0 };
+            (is_full, load, hosts.count_of(worker))
         });
         best.map(|(worker, _)| worker)
     }
@@ -205,12 +216,18 @@ impl Core {
             && self.fleet.image_hosts.workers(run.image_key(index), Presence::Lacking).next().is_none()
     }
 
-    /// Whether a worker has a free slot, and the memory for a step after `before` others of its size.
+    /// Whether a worker is eligible to run a step, ignoring its current load.
+    fn could_get(&self, worker: &WorkerId, run: &Run, index: usize) -> bool {
+        let serves = |slots: &WorkerSlots| slots.slots > 0 && slots.pool == run.planned(index).spec.pool;
+        self.slots.of_worker(worker).is_some_and(serves) && self.can_run(worker, self.needs(run, index))
+    }
+
+    /// Whether a worker has a free slot and the memory for a step, after `before` others of its size.
     fn could_start(&self, worker: &WorkerId, run: &Run, index: usize, before: usize) -> bool {
         let size = run.size(index);
         self.slots
             .of_worker(worker)
-            .is_some_and(|it| it.spare() > 0 && it.capacity.admits(it.used + size.times(before), size))
+            .is_some_and(|it| it.spare() > before && it.capacity.admits(it.used + size.times(before), size))
     }
 
     /// A worker's load, and the steps like this one that wait for it.

@@ -13,10 +13,10 @@
 //! logs (P14), `exclusive` starts exclusive steps (P18).
 //!
 //! `spread` and `transfers` move snapshots to other hosts (P23), `cleanup` removes them (P27). `images`, `cache` and
-//! `follow` find the steps that need not run (P24 to P26). `rows` opens and closes the rows of a data set (P32), and
-//! `pull_ahead` has their images pulled in time. `sources` decides whether a snapshot made from different source files
+//! `follow` find the steps that need not run (P24 to P26). `rows` opens and closes the rows of a data set (P32).
+//! `sources` decides whether a snapshot made from different source files
 //! is a cache hit (P36). `pull_policy` says which copy of an image a run accepts, and `rate_limits` waits for a
-//! registry that answers 429. `locality` sends sandboxes to the hosts that have their images.
+//! registry that answers 429. `locality` sends sandboxes and rows to the hosts that have their images.
 
 mod approval;
 mod cache;
@@ -36,7 +36,6 @@ mod locality;
 mod logs;
 mod next;
 mod placement;
-mod pull_ahead;
 mod pull_policy;
 mod rate_limits;
 mod ready_step;
@@ -68,9 +67,7 @@ use super::fleet::Fleet;
 use super::journal::{
     CacheChange, CacheKey, Comparison, Effect, Entry, ImageName, Input, JobQueue, Millis, RowsWanted, SecretsWanted,
 };
-use super::schedule::{
-    Demands, EqualSteps, FairShare, Groups, Lane, Loads, Pulls, Ready, Reservations, RunGroups, Slots,
-};
+use super::schedule::{Demands, EqualSteps, FairShare, Groups, Lane, Loads, Ready, Reservations, RunGroups, Slots};
 use super::state::{AttemptKey, Graph, Illegal, JournalState, Ownership};
 
 /// The coordinator's decision logic. Holds the state built from the journal, and the scheduling data derived from that
@@ -102,7 +99,6 @@ pub struct Core {
     /// The progress of comparing source files, for each waiting step whose cached result was made from different
     /// sources (P36).
     sources_checks: BTreeMap<(RunId, usize), sources::SourcesCheck>,
-    pulls: Pulls,
     /// The steps that wait for a host because it has their image, each with the tick at which the wait began.
     beside_images: BTreeMap<(RunId, usize), u64>,
     resolving: BTreeMap<(RunId, ImageName), Resolving>,
@@ -225,7 +221,6 @@ impl Core {
             demands: Demands::default(),
             equal: EqualSteps::default(),
             sources_checks: BTreeMap::new(),
-            pulls: Pulls::default(),
             beside_images: BTreeMap::new(),
             resolving: BTreeMap::new(),
             to_resolve_again: BTreeMap::new(),

@@ -52,11 +52,16 @@ impl Core {
     /// Whether the run must resolve one of a step's images so that all of its steps get the same content. An image that
     /// is used only by one step without children is left to that step's worker, which saves a pull on a second host.
     pub(super) fn must_pin(&self, run: &Run, step: usize, name: &ImageName) -> bool {
-        if run.is_named_by_row(step, name) {
-            return false;
-        }
         let own = run.planned(step).spec.features.pull;
         if own.or_else(|| self.default_policy(&name.pool)).is_none() {
+            return false;
+        }
+        // Resolving is also how an image is pulled without holding a slot.
+        let is_new = || self.hosts_with(ImageKey::of(&name.reference), Presence::Here, run, step).is_empty();
+        if run.seeks_its_image(step) && is_new() {
+            return true;
+        }
+        if run.is_named_by_row(step, name) {
             return false;
         }
         // P20: pin the image of a step with children, because a rebuild of the step's files may run on another host, or
@@ -66,10 +71,7 @@ impl Core {
         // missing ends as an `error`, and no other host would be tried after that.
         let may_be_elsewhere =
             self.slots.of_pool(&name.pool).workers > 1 && run.other_images(step).any(|it| it == *name);
-        // Resolving is also how an image is pulled without holding a slot.
-        let is_new = || self.hosts_with(ImageKey::of(&name.reference), Presence::Here, run, step).is_empty();
         may_be_rebuilt
-            || (run.seeks_its_image(step) && is_new())
             || may_be_elsewhere
             || is_of_row(step)
             || run.pipeline.steps.len() > SEARCHED_STEPS_MAX

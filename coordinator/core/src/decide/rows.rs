@@ -100,9 +100,8 @@ impl Core {
         let taken = run.rows.open_in.get(&run.planned(head).spec.pool).copied().unwrap_or(0);
         let shared = Some((busy + OPEN_BESIDE_SLOTS).saturating_sub(taken)).filter(|room| *room >= worth).unwrap_or(0);
         let mut allowed = set.for_each.parallel.map_or(usize::MAX, |parallel| parallel as usize);
-        // P24: load fewer rows at a time if the rows are cached and each names its own image. Computing a row's cache
-        // key requires its image, so loading a row causes an image pull.
-        if !set.for_each.image_fields.is_empty() && set.members.iter().any(|it| run.planned(*it).cached.is_some()) {
+        // P24: load fewer rows at a time if each names its own image, because loading a row causes a pull.
+        if !set.for_each.image_fields.is_empty() {
             allowed = allowed.min(busy.max(OPEN_MIN));
         }
         shared.max(OPEN_MIN.saturating_sub(open)).min(allowed.saturating_sub(open))

@@ -39,6 +39,10 @@ struct Copies {
     pull_ticks: Option<u64>,
     /// How many steps have gone to these workers for the image.
     uses: usize,
+    /// For a [family](ImageKey::of_family): the layers of the image that was resolved last, and whether it has most
+    /// of them in common with the image before.
+    layers: Vec<ImageKey>,
+    shares_layers: bool,
 }
 
 impl ImageHosts {
@@ -83,6 +87,26 @@ impl ImageHosts {
             }
         }
         self.by_worker.entry(worker.clone()).or_default().insert(image);
+    }
+
+    /// Learns from a resolved image whether the images of its family have layers in common.
+    pub(crate) fn note_layers(&mut self, reference: &str, layers: &[ImageKey], worker: &WorkerId, tick: u64) {
+        if layers.is_empty() {
+            return;
+        }
+        let family = ImageKey::of_family(reference);
+        self.set(family, worker, Presence::Here, tick);
+        let known = self.images.entry(family).or_default();
+        if known.layers != layers {
+            let common = known.layers.iter().zip(layers).take_while(|(one, other)| one == other).count();
+            known.shares_layers = 2 * common >= layers.len();
+            known.layers = layers.to_vec();
+        }
+    }
+
+    /// Whether a host with one image of a family probably has most of the layers of the others.
+    pub(crate) fn shares_layers(&self, family: ImageKey) -> bool {
+        self.images.get(&family).is_some_and(|known| known.shares_layers)
     }
 
     /// Takes in a heartbeat's list.

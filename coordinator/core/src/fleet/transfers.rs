@@ -105,8 +105,12 @@ impl Transfers {
     pub(crate) fn forget_where(&mut self, run: RunId, is_gone: impl Fn(Option<usize>) -> bool) {
         for snapshot in self.of_run.remove(&run).unwrap_or_default() {
             let Some(copies) = self.snapshots.get_mut(&snapshot) else { continue };
-            copies.users.retain(|(user, step)| *user != run || !is_gone(*step));
-            if copies.users.iter().any(|(user, _)| *user == run) {
+            let of_run = (run, None)..=(run, Some(usize::MAX));
+            let gone: Vec<_> = copies.users.range(of_run.clone()).copied().filter(|(_, step)| is_gone(*step)).collect();
+            for user in gone {
+                copies.users.remove(&user);
+            }
+            if copies.users.range(of_run).next().is_some() {
                 self.of_run.entry(run).or_default().insert(snapshot);
                 continue;
             }

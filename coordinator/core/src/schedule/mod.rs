@@ -6,8 +6,7 @@
 //! tenant and run have received the least slot-time ([`FairShare`]). A step with resource requirements also waits until
 //! it fits beside a worker's [`Loads`] and [`Reservations`].
 //!
-//! [`Demands`] groups the same steps by the snapshot that they start from, [`EqualSteps`] by their cache key, and
-//! [`Pulls`] by the worker that pulls their image.
+//! [`Demands`] groups the same steps by the snapshot that they start from, and [`EqualSteps`] by their cache key.
 
 mod demand;
 mod equal;
@@ -15,7 +14,6 @@ mod fair_share;
 mod groups;
 mod least_first;
 mod loads;
-mod pulls;
 mod ready;
 mod run_groups;
 mod slots;
@@ -26,7 +24,6 @@ pub use self::fair_share::WEIGHT_MAX;
 pub(crate) use self::fair_share::{FairShare, is_behind};
 pub(crate) use self::groups::{GroupMember, GroupName, Groups};
 pub(crate) use self::loads::{Loads, Reservation, Reservations};
-pub(crate) use self::pulls::Pulls;
 pub(crate) use self::ready::{Lane, Ready, ReadyStep};
 pub(crate) use self::run_groups::RunGroups;
 pub(crate) use self::slots::{Needs, Slots, WorkerSlots};

@@ -6,7 +6,7 @@ use longshore_pipeline::Parent;
 use longshore_protocol::RunId;
 use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::capacity::Capacity;
-use longshore_protocol::event::Hello;
+use longshore_protocol::event::{Event, Hello};
 use longshore_protocol::pull::{ImageKey, PullPolicy};
 
 use crate::harness::{ReadDecision, TestCore, claim, hello, image, orders, own_queue};
@@ -86,5 +86,25 @@ fn a_crowded_host_shares_a_popular_image_before_it_is_full() {
         let (run, submitted) = create(&mut core, "base");
         assert_eq!(orders(&submitted).len(), usize::from(count == 10));
         start_on(&mut core, "a", run, &submitted);
+    }
+}
+
+#[test]
+fn a_new_image_goes_to_a_host_with_its_family_only_if_that_shares_layers() {
+    for (second_base, order) in [("base", "a: pull"), ("other", "b: pull")] {
+        let mut core = fleet(8);
+        for (name, base) in [("django-11", "base"), ("django-12", second_base)] {
+            let resolved = Event::Resolved {
+                run: RunId::new(),
+                reference: name.to_owned(),
+                image: Some(image()),
+                digest: None,
+                id: None,
+                layers: [base, "packages", name].map(ImageKey::of_text).into(),
+                rate_limited: false,
+            };
+            core.event("a", resolved);
+        }
+        assert_eq!(orders(&create(&mut core, "django-13").1), [order]);
     }
 }

@@ -27,7 +27,15 @@ fn fleet(policy: PullPolicy) -> TestCore {
 fn refuse_question(core: &mut TestCore, run: RunId) -> Decision {
     core.event(
         "a",
-        Event::Resolved { run, reference: "base".to_owned(), image: None, digest: None, id: None, rate_limited: true },
+        Event::Resolved {
+            run,
+            reference: "base".to_owned(),
+            image: None,
+            digest: None,
+            id: None,
+            layers: Vec::new(),
+            rate_limited: true,
+        },
     )
 }
 

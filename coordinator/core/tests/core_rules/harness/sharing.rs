@@ -52,7 +52,10 @@ impl TestCore {
         image: Option<ImageHash>,
     ) -> Decision {
         let reference = name.to_owned();
-        self.event(worker, Event::Resolved { run, reference, image, digest: None, id: None, rate_limited: false })
+        self.event(
+            worker,
+            Event::Resolved { run, reference, image, digest: None, id: None, layers: Vec::new(), rate_limited: false },
+        )
     }
 
     /// Submits a run a moment later, and lets worker `a` resolve its image. Returns the run and the core's decision.
