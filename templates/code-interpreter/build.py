@@ -7,6 +7,8 @@ from pathlib import Path
 from e2b import Template, wait_for_port
 
 HERE = Path(__file__).resolve().parent
+# An agent's `pkill python` also ends the server.
+SERVE = "while :; do python /opt/code-interpreter/server.py; sleep 1; done"
 
 
 def main() -> None:
@@ -20,7 +22,7 @@ def main() -> None:
         parser.error('E2B_API_URL is not set: run eval "$(longshore sandbox env)" first')
 
     files = Template(file_context_path=HERE).from_dockerfile(str(HERE / "Dockerfile"))
-    template = files.set_start_cmd("python /opt/code-interpreter/server.py", wait_for_port(49999))
+    template = files.set_start_cmd(SERVE, wait_for_port(49999))
     Template.build(template, flags.name, memory_mb=flags.memory_mb, cpu_count=flags.cpus, on_build_logs=print)
 
 

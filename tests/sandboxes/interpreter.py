@@ -14,7 +14,7 @@ import pytest
 from conftest import BASE, inside, out
 from e2b import NotFoundException, SandboxException, TimeoutException
 from e2b_code_interpreter import AsyncSandbox, Sandbox
-from harness import ROOT, TIMEOUT_S, docker
+from harness import ROOT, TIMEOUT_S, docker, until
 from packaging.requirements import Requirement
 from smolagents import ChatMessage, CodeAgent, Model
 
@@ -309,3 +309,11 @@ def test_a_code_agent_of_smolagents_reaches_its_final_answer():
         _task, added, misspelled, _answered = agent.memory.steps
     assert "sum 42" in added.observations
     assert "NameError" in str(misspelled.error)
+
+
+def test_the_server_is_never_public_and_comes_back():
+    with Sandbox.create(network={"allow_public_traffic": True}) as box:
+        assert inside(box, "GET", "/contexts", PORT | {"X-Access-Token": None}).status_code == 403
+        out(box, "pkill -KILL python")
+        until("the server is back", lambda: inside(box, "GET", "/contexts", PORT).ok)
+        assert printed(box, "print(1)") == "1\n"

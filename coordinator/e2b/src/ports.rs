@@ -22,6 +22,9 @@ use crate::inside::{Address, TOKEN_HEADER, header, is_same};
 
 const PORT_TOKEN_HEADER: &str = "e2b-traffic-access-token";
 
+/// The code interpreter's server runs any code that it gets, so its port is never public.
+const INTERPRETER_PORT: u16 = 49999;
+
 pub(crate) async fn serve(
     sandboxes: &Arc<Sandboxes>,
     address: &Address,
@@ -31,7 +34,8 @@ pub(crate) async fn serve(
     let record = sandbox.record();
     let headers = request.headers_mut();
     let has = |name, secret: &str| header(headers, name).is_some_and(|given| is_same(given, secret));
-    if !record.ports.are_public && !has(PORT_TOKEN_HEADER, &record.port_token()) && !has(TOKEN_HEADER, &record.token) {
+    let is_public = record.ports.are_public && address.port != INTERPRETER_PORT;
+    if !is_public && !has(PORT_TOKEN_HEADER, &record.port_token()) && !has(TOKEN_HEADER, &record.token) {
         return Err(Refusal::new(
             StatusCode::FORBIDDEN,
             format!("this sandbox's ports need its token in {PORT_TOKEN_HEADER}"),
