@@ -85,7 +85,7 @@ have bzip2          | bzip2
 have curl           | curl
 END
     if [[ $1 =~ ^(test|chaos|fleet|security|forge|charts|dashboards|compose)$ ]]; then echo 'have_postgres       | postgresql'; fi
-    if [[ $1 =~ ^(test|fleet|bench|hosts|docker|compose)$ ]]; then echo 'have docker-registry| docker-registry'; fi
+    if [[ $1 =~ ^(test|fleet|bench|sandboxes|hosts|docker|compose)$ ]]; then echo 'have docker-registry| docker-registry'; fi
     if [[ $1 =~ ^(test|chaos|fleet|bench|web|security|sandboxes|forge|scores|hosts|docker|charts|dashboards)$ ]]; then echo 'python_venv         | python3-venv'; fi
     if [[ $1 =~ ^(bench|web|forge)$ ]]; then echo 'have chromium       | chromium fonts-dejavu-core'; fi
     if [[ $1 =~ ^(bench|web)$ ]]; then echo 'have nginx          | nginx'; fi

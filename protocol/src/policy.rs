@@ -169,7 +169,8 @@ impl PoolRules {
         network == NetworkKind::None || has(network) || (network == NetworkKind::Allow && has(NetworkKind::Internet))
     }
 
-    fn allows_image(&self, name: &str) -> bool {
+    /// Whether steps of the pool may use an image of this name.
+    pub fn allows_image(&self, name: &str) -> bool {
         // `*` must not match `/`, or `python*` would match `python.example.org/other`.
         let options = MatchOptions { require_literal_separator: true, ..MatchOptions::new() };
         let fits = |pattern: &String| Pattern::new(pattern).is_ok_and(|pattern| pattern.matches_with(name, options));

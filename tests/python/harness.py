@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import time
 import uuid
@@ -146,6 +147,17 @@ class Longshore:
     def worker(self, token, *flags, state=None):
         state = self.home / (state or uuid.uuid4().hex[:8])
         return self.start("ready", "worker", "--state", state, "--failed-for", "0", *flags, token=token)[1]
+
+    def registry(self, tls=None, **settings):
+        """Starts an image registry with these settings, and returns its port. It logs to `registry.log`."""
+        config = {"version": "0.1", "storage": {"filesystem": {"rootdirectory": str(self.home / "registry")}}}
+        config |= {"http": {"addr": "127.0.0.1:0", "tls": tls}} | settings
+        (self.home / "registry.yaml").write_text(json.dumps(config))
+        log = self.home / "registry.log"
+        with log.open("w") as out:
+            command = ["docker-registry", "serve", "registry.yaml"]
+            self.processes.append(subprocess.Popen(command, cwd=self.home, stdout=out, stderr=out))
+        return until("the registry listens", lambda: re.search(r"listening on [\d.]+:(\d+)", log.read_text()))[1]
 
     def token(self, name, *flags):
         return self.json("token", "add", name, *flags, token=ADMIN)[0]["token"]

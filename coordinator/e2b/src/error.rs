@@ -19,11 +19,13 @@ pub(crate) struct Refusal {
     /// Whether the sandbox is unknown, paused or ended. A request for such a sandbox's processes, files or ports gets
     /// the status 502, as if a proxy could not reach the sandbox.
     is_absent: bool,
+    /// Whether a pull or a build goes on, after which the request would succeed.
+    is_preparing: bool,
 }
 
 impl Refusal {
     pub(crate) fn new(status: StatusCode, message: impl Into<String>) -> Self {
-        Self { status, message: message.into(), is_absent: false }
+        Self { status, message: message.into(), is_absent: false, is_preparing: false }
     }
 
     pub(crate) fn invalid(message: impl Into<String>) -> Self {
@@ -77,8 +79,10 @@ impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
         // Tell the SDK not to retry a 429, because the request has already used most of its timeout. A retry would time
         // out and hide the 429, which tells an evaluation harness to wait for free capacity.
-        let no_retry = (self.status == StatusCode::TOO_MANY_REQUESTS).then_some([("should-retry", "false")]);
-        (self.status, no_retry, Json(self.json())).into_response()
+        // A pause that uses up the default timeout has the same effect, but an SDK with a longer timeout tries again.
+        let advice = if self.is_preparing { ("retry-after", "10") } else { ("should-retry", "false") };
+        (self.status, (self.status == StatusCode::TOO_MANY_REQUESTS).then_some([advice]), Json(self.json()))
+            .into_response()
     }
 }
 
@@ -97,7 +101,7 @@ impl From<SandboxError> for Refusal {
             | SandboxError::NotFound(_) => StatusCode::NOT_FOUND,
             SandboxError::Invalid(_) => StatusCode::BAD_REQUEST,
             SandboxError::Abandoned => StatusCode::REQUEST_TIMEOUT,
-            SandboxError::NoRoom(_) => StatusCode::TOO_MANY_REQUESTS,
+            SandboxError::NoRoom(_) | SandboxError::Preparing(_) => StatusCode::TOO_MANY_REQUESTS,
             SandboxError::Inside(ref failure) => match failure.cause {
                 Cause::Invalid => StatusCode::BAD_REQUEST,
                 Cause::NotFound => StatusCode::NOT_FOUND,
@@ -110,7 +114,12 @@ impl From<SandboxError> for Refusal {
                 Cause::Paused | Cause::Gone | Cause::Other => StatusCode::INTERNAL_SERVER_ERROR,
             },
         };
-        Self { status, message: error.to_string(), is_absent }
+        Self {
+            status,
+            message: error.to_string(),
+            is_absent,
+            is_preparing: matches!(error, SandboxError::Preparing(_)),
+        }
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::body::Bytes;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, State};
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
 use jiff::Timestamp;
@@ -21,6 +21,7 @@ use serde_json::{Value, json};
 
 use crate::domain::Domain;
 use crate::error::Refusal;
+use crate::inside::header;
 use crate::network::Network;
 use crate::settings::{Connect, New, millis};
 use crate::{parse, timestamp};
@@ -75,12 +76,14 @@ pub(crate) async fn create(
     domain: Domain,
     State(sandboxes): SandboxesState,
     Extension(by): By,
+    headers: HeaderMap,
     body: Bytes,
 ) -> Result<(StatusCode, Json<Value>), Refusal> {
     let mut new: New = parse(&body)?;
     let template = new.template.take().unwrap_or_else(|| "base".to_owned());
     let (patience, _waiting) = Patience::of_request();
-    let wanted = new.wanted(patience)?;
+    let is_sdk = header(&headers, "user-agent").is_some_and(|agent| agent.starts_with("e2b-"));
+    let wanted = new.wanted(if is_sdk { patience.strict() } else { patience })?;
     let creating = Arc::clone(&sandboxes);
     let sandbox = sandboxes.term().await?.finish(async move { creating.create(&by, &template, wanted).await }).await?;
     Ok((StatusCode::CREATED, Json(described(&sandboxes, &domain, &sandbox.record()))))

@@ -63,7 +63,7 @@ struct Chain<'a> {
 impl Sandboxes {
     /// Returns the build steps and the template's settings for a recipe whose variables are already expanded.
     pub(crate) fn steps_of(&self, recipe: &Recipe, rules: Option<&PoolRules>) -> (Vec<PlannedStep>, Settings) {
-        let DefaultUser { needed_at, is_recipes_own } = DefaultUser::of(&recipe.instructions);
+        let needed_at = DefaultUser::of(&recipe.instructions).needed_at;
         let add_default_user = add_user(default_user::NAME);
         let mut chain = Chain::new(self, recipe, rules);
         chain.add(FIRST_STEP, as_bash(if needed_at == Some(0) { &add_default_user } else { ":" }));
@@ -76,11 +76,7 @@ impl Sandboxes {
             }
             chain.follow(&name, &instruction.action);
         }
-        let mut script = add_default_user;
-        if !is_recipes_own && chain.settings.user.as_ref().is_none_or(|user| user == default_user::NAME) {
-            script += OPEN_DIRECTORIES;
-        }
-        chain.add(LAST_STEP, as_bash(&script)).snapshot = SnapshotRule::Always;
+        chain.add(LAST_STEP, as_bash(&last_script(recipe))).snapshot = SnapshotRule::Always;
         (chain.steps, chain.settings)
     }
 
@@ -178,6 +174,12 @@ impl<'a> Chain<'a> {
         // Pass `-p`, so that this outer bash does not run the startup file that the image's `BASH_ENV` names.
         ["/bin/bash", "-p", "-c", &launcher, "bash"].map(str::to_owned).into()
     }
+}
+
+/// Gives a template the default user, and the directories in which that user expects to write.
+pub(crate) fn last_script(recipe: &Recipe) -> String {
+    let opens = !DefaultUser::of(&recipe.instructions).is_recipes_own && recipe.ends_as_default_user();
+    add_user(default_user::NAME) + if opens { OPEN_DIRECTORIES } else { "" }
 }
 
 /// The command that runs one of Longshore's own scripts with bash.

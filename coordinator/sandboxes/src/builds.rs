@@ -20,6 +20,7 @@ use longshore_supervisor::calls::Settings;
 use longshore_wire::logs::event::{LogEvent, LogLine};
 use serde::{Deserialize, Serialize};
 
+use crate::bare_image::BareImage;
 use crate::build_steps::{FIRST_STEP, LAST_STEP};
 use crate::launch::pipeline;
 use crate::recipe::Recipe;
@@ -67,10 +68,12 @@ struct Started {
     recipe: Recipe,
     settings: Settings,
     service: Option<StartCommand>,
-    /// The preliminary run that [expands](expansion) the variables in the recipe. INVARIANT: `settings` is valid only
-    /// when this field is `None`.
+    /// The preliminary run that [expands](expansion) the variables in the recipe and resolves its image. INVARIANT:
+    /// `settings` is valid only when this field is `None`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     expansion: Option<RunId>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    bare: Option<BareImage>,
 }
 
 /// A stored permission to upload files for a template build.
@@ -211,13 +214,13 @@ impl Sandboxes {
             return Err(SandboxError::Invalid(format!("build {run} was started before")));
         }
         recipe.check().map_err(SandboxError::Invalid)?;
-        let script = expansion::script(&recipe);
+        let script = expansion::script(&recipe).or_else(|| recipe.adds_nothing().then(|| ":".to_owned()));
         let (steps, settings) = match &script {
             Some(script) => (self.expansion_steps(&recipe, script), Settings::default()),
             None => self.steps_of(&recipe, self.service.policy().await?.of(&self.config.pool)),
         };
         let expansion = script.map(|_| RunId::new());
-        build.open = Some(Started { recipe, settings, service, expansion });
+        build.open = Some(Started { recipe, settings, service, expansion, bare: None });
         self.service.save(document(&build)).await?;
         self.open_builds.lock().insert(run);
         self.submit_steps(by, expansion.unwrap_or(run), &build.order, steps).await
@@ -254,12 +257,15 @@ impl Sandboxes {
         let submitted = async {
             let literal = literal.map_err(SandboxError::Invalid)?;
             let (steps, settings) = self.steps_of(&literal, self.service.policy().await?.of(&self.config.pool));
+            let bare = self.bare_image(&literal, run).await?;
+            // Every build has a run, whose id names it.
+            let steps = if bare.is_some() { self.expansion_steps(&literal, ":") } else { steps };
             self.submit_steps(&Caller::acting_for(&build.tenant), build.run, &build.order, steps)
                 .await
-                .map(|()| settings)
+                .map(|()| (settings, bare))
         };
         match submitted.await {
-            Ok(settings) => build.open = Some(Started { settings, expansion: None, ..started }),
+            Ok((settings, bare)) => build.open = Some(Started { settings, bare, expansion: None, ..started }),
             // The tenant has reached its limit of runs. Report the build as still running, so that the submission is
             // retried when the build is next polled.
             Err(SandboxError::NoRoom(_)) => return Ok(BuildState::Building),
@@ -341,7 +347,7 @@ impl Sandboxes {
             }
             None => Ok(BuildState::Building),
             Some(RunOutcome::Passed) => {
-                let Some(Started { recipe, mut settings, service, .. }) = build.open.take() else {
+                let Some(Started { recipe, mut settings, service, bare, .. }) = build.open.take() else {
                     return Ok(BuildState::Ready);
                 };
                 // If the last step reports values for the environment variables, use them. This is for builds that an
@@ -352,8 +358,14 @@ impl Sandboxes {
                         .and_then(|values| values.get(&format!("env_{name}")))
                         .inspect(|expanded| value.clone_from(expanded));
                 }
-                let (image, files) =
-                    self.files_of_step(&Caller::acting_for(&build.tenant), build.run, LAST_STEP.into()).await?;
+                let (image, files) = if let Some(bare) = &bare {
+                    (bare.reference.clone(), None)
+                } else {
+                    let by = Caller::acting_for(&build.tenant);
+                    self.files_of_step(&by, build.run, LAST_STEP.into())
+                        .await
+                        .map(|(image, files)| (image, Some(files)))?
+                };
                 let BuildOrder { mut names, memory_bytes, cpus, replaces } = build.order.clone();
                 if let Some((lost, first)) = replaces.zip(names.first()) {
                     names = self.names_of_build(&build.tenant, &first.name, lost).await?;
@@ -363,7 +375,7 @@ impl Sandboxes {
                 }
                 let container = Container {
                     image,
-                    files: Some(files),
+                    files,
                     memory_bytes: memory_bytes.unwrap_or(self.config.memory_bytes),
                     cpus,
                     equipment: Box::default(),
@@ -375,6 +387,7 @@ impl Sandboxes {
                     container: container.clone(),
                     settings: settings.clone(),
                     service: service.clone(),
+                    setup: bare.as_ref().map(|bare| bare.setup.clone()),
                     source: Source::Build(build.run, recipe.clone()),
                 };
                 self.pin(build.run, true).await?;

@@ -4,7 +4,7 @@
 //! `user` and the id 1000 to be free. For a recipe that might need that name or id, the account is created as late as
 //! possible.
 
-use crate::recipe::{Action, Instruction};
+use crate::recipe::{Action, Instruction, Recipe};
 
 pub(crate) const NAME: &str = "user";
 
@@ -59,6 +59,16 @@ impl DefaultUser {
             needed_at = Some(0);
         }
         Self { needed_at, is_recipes_own }
+    }
+}
+
+impl Recipe {
+    /// Whether the template's commands run as the default user.
+    pub(crate) fn ends_as_default_user(&self) -> bool {
+        let mut actions = self.instructions.iter().rev().map(|instruction| &instruction.action);
+        actions
+            .find_map(|action| if let Action::User(user) = action { Some(user == NAME) } else { None })
+            .unwrap_or(true)
     }
 }
 

@@ -32,6 +32,9 @@ pub enum SandboxError {
     /// The tenant or the fleet has no room for another sandbox now.
     #[error("the maximum number of concurrent sandboxes is reached: {0}")]
     NoRoom(String),
+    /// The client cannot wait for a pull or a build, which goes on. Harbor tries again only after these words.
+    #[error("{0}; try again, as at the maximum number of concurrent sandboxes")]
+    Preparing(String),
     /// An infrastructure failure kept the sandbox from starting.
     #[error("the sandbox could not start, which is the fleet's fault: {0}")]
     NotStarted(String),

@@ -36,6 +36,9 @@ pub(crate) fn script(recipe: &Recipe) -> Option<String> {
 /// running [`script`] in a container.
 pub(crate) fn apply<'a>(recipe: &Recipe, value: impl Fn(&str) -> Option<&'a String>) -> Result<Recipe, String> {
     let mut literal = recipe.clone();
+    if script(recipe).is_none() {
+        return Ok(literal);
+    }
     for (number, instruction) in literal.instructions.iter_mut().enumerate() {
         for (position, argument) in arguments(&mut instruction.action).into_iter().enumerate() {
             let encoded = value(&value_name(number, position)).ok_or_else(|| format!("cannot expand `{argument}`"))?;

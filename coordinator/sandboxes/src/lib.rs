@@ -32,16 +32,18 @@
 //! | `snapshots`, `unwanted` | snapshot and fork a sandbox; list the snapshots to delete |
 //! | `commands`, `files`, `listeners` | run and follow processes; read and write files; check a port |
 //! | `builds`, `rebuilds`, `recipe`, `templates` | build templates as cached steps; resolve a template's name |
-//! | `expansion`, `build_steps`, `default_user` | turn a recipe into the steps of a build |
+//! | `expansion`, `build_steps`, `default_user`, `bare_image` | turn a recipe into the steps of a build |
 //! | `upkeep` | handles timeouts, and notices sandboxes that have ended |
 //! | `launch`, `spares`, `room`, `patience` | start a sandbox's run, on demand or in advance, and find memory for it |
 //! | `call`, `links` | reach a sandbox's supervisor through its worker |
-//! | `table` | keeps the records of all sandboxes in the leader's memory |
+//! | `table`, `census` | keep the records of all sandboxes in the leader's memory, and their totals |
 //! | `finish`, `config`, `error` | define types that the other modules share |
 
+mod bare_image;
 mod build_steps;
 mod builds;
 mod call;
+mod census;
 mod commands;
 mod config;
 mod default_user;

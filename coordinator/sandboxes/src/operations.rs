@@ -66,7 +66,7 @@ impl Sandboxes {
         {
             return self.end(sandbox, Ending::Killed).await.and(Err(error));
         }
-        if matches!(created, Err(SandboxError::FilesLost(_)))
+        if matches!(created, Err(SandboxError::FilesLost(_) | SandboxError::NotFound(_)))
             && Box::pin(self.rebuild(&template, &wanted.patience)).await?
         {
             let (rebuilt, _) = Box::pin(self.equipped(by, &template.name.to_string(), &extras)).await?;
@@ -125,7 +125,9 @@ impl Sandboxes {
                 on_timeout,
                 retention_ms,
                 lost_processes: false,
-                is_starting: template.service.is_some() || launch.container.equipment.may_have_programs(),
+                is_starting: template.service.is_some()
+                    || template.setup.is_some()
+                    || launch.container.equipment.may_have_programs(),
                 state: lifecycle::first_state(place, timeout_ms, wall_ms()),
             })
         };
@@ -147,7 +149,7 @@ impl Sandboxes {
         if takes_spares && !patience.has_left() {
             self.restock(&launch);
         }
-        if let Err(error) = self.start_service(&sandbox, patience.leaves()).await {
+        if let Err(error) = self.start_service(&sandbox, template.setup.as_deref(), patience.leaves()).await {
             if let Err(error) = self.end(&sandbox, Ending::Failed(error.to_string())).await {
                 tracing::warn!(%error, "cannot end a sandbox whose start command failed");
             }
@@ -181,7 +183,7 @@ impl Sandboxes {
                 let noted = self.service.audited(by, audited, |reply| Request::Documents { changes, reply }).await;
                 self.or_cancel(record.place().cloned(), noted.map(|()| Some(record)).map_err(SandboxError::from)).await
             }
-            Err(error @ (SandboxError::NoRoom(_) | SandboxError::Abandoned))
+            Err(error @ (SandboxError::NoRoom(_) | SandboxError::Preparing(_) | SandboxError::Abandoned))
                 if patience.is_due() || patience.has_left() =>
             {
                 Err(error)
@@ -279,7 +281,7 @@ impl Sandboxes {
                 let place = next.place().cloned();
                 self.or_cancel(place, self.update(sandbox, next, unwanted(files, 0)).await).await?;
                 drop(turn);
-                Box::pin(self.start_service(sandbox, std::future::pending())).await.map(|()| true)
+                Box::pin(self.start_service(sandbox, None, std::future::pending())).await.map(|()| true)
             }
         }
     }

@@ -15,6 +15,8 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(50);
 pub struct Patience {
     until: Instant,
     left: CancellationToken,
+    /// Whether the deadline also ends the wait for a pull or a build.
+    is_strict: bool,
 }
 
 impl Patience {
@@ -22,7 +24,18 @@ impl Patience {
     /// disconnects, and the guard then signals the disconnect.
     pub fn of_request() -> (Self, DropGuard) {
         let left = CancellationToken::new();
-        (Self { until: Instant::now() + ANSWER_WITHIN, left: left.clone() }, left.drop_guard())
+        (Self { until: Instant::now() + ANSWER_WITHIN, left: left.clone(), is_strict: false }, left.drop_guard())
+    }
+
+    /// For a client that is known to time out after a minute, unless its user has said otherwise.
+    #[must_use]
+    pub fn strict(self) -> Self {
+        Self { is_strict: true, ..self }
+    }
+
+    /// Whether the client must be answered although its sandbox's files are on their way.
+    pub(crate) fn ends_wait_for_files(&self) -> bool {
+        self.is_strict && self.is_due()
     }
 
     /// Whether the client has disconnected, so that nobody would learn the id of a new sandbox.

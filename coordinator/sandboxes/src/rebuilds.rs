@@ -33,8 +33,10 @@ impl Sandboxes {
         drop(rebuilds);
         let state = loop {
             match self.build_state(tenant, run).await {
-                Ok(BuildState::Building) if patience.is_due() => {
-                    return Err(SandboxError::NoRoom("the template was evicted, and is being built again".to_owned()));
+                Ok(BuildState::Building) if patience.ends_wait_for_files() || patience.has_left() => {
+                    return Err(SandboxError::Preparing(
+                        "the template was evicted, and is being built again".to_owned(),
+                    ));
                 }
                 Ok(BuildState::Building) => sleep(PAUSE).await,
                 state => break state,

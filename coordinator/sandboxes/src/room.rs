@@ -1,7 +1,6 @@
 //! Frees memory for a sandbox that is waiting to start. Spares (containers that were started in advance) are cancelled
 //! first. Then paused sandboxes lose their processes and keep only their files.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -9,6 +8,7 @@ use std::time::Duration;
 use longshore_core::view::WaitsFor;
 use longshore_documents::sandboxes::{Container, SandboxState};
 use longshore_driver::request::Request;
+use longshore_protocol::capacity::Capacity;
 use longshore_protocol::{RunId, WorkerId};
 use tokio::time::sleep;
 
@@ -25,6 +25,8 @@ enum Waits {
     At(WorkerId),
     /// No worker has accepted the sandbox yet, for a reason other than a lack of memory.
     Unclaimed,
+    /// A host is pulling this image.
+    Image(String),
 }
 
 impl Sandboxes {
@@ -45,9 +47,17 @@ impl Sandboxes {
         loop {
             sleep(PAUSE).await;
             let waits = self.waits_for_room(run).await.ok().flatten();
+            if let Some(Waits::Image(image)) = &waits
+                && !patience.has_left()
+            {
+                if patience.ends_wait_for_files() {
+                    return SandboxError::Preparing(format!("the image {image} is still being pulled"));
+                }
+                continue;
+            }
             has_waited_for_room |= matches!(waits, Some(Waits::Anywhere | Waits::At(_)));
-            // If the client has disconnected, give up only if the sandbox is still waiting for memory or a worker. Let
-            // a slow start continue, so that the image is already on the host for the next request.
+            // If the client has disconnected, give up only if no worker has begun. Let a slow start continue, so that
+            // its image is already built for the next request. A pull goes on in any case.
             if waits.is_some() && patience.has_left() {
                 return SandboxError::Abandoned;
             }
@@ -72,7 +82,7 @@ impl Sandboxes {
         let live = self.service.command(|reply| Request::LiveStep { run, execution: step.execution, reply }).await?;
         Ok(live.and_then(|live| match live.waits {
             Some(WaitsFor::Room { .. }) => Some(Waits::Anywhere),
-            Some(WaitsFor::Image { .. }) => None,
+            Some(WaitsFor::Image { reference }) => Some(Waits::Image(reference)),
             _ if step.attempts.last().is_none_or(|attempt| attempt.worker.is_none()) => Some(Waits::Unclaimed),
             _ => step.attempts.last()?.worker.clone().filter(|_| live.needs_room).map(Waits::At),
         }))
@@ -82,36 +92,21 @@ impl Sandboxes {
     /// leave `bytes` free. Prefers the sandbox with the fewest failed evictions, and then the one that has been paused
     /// longest.
     fn gives_way(&self, waits: &Waits, bytes: u64) -> Option<Arc<Sandbox>> {
-        if self.table.counts.paused.load(Ordering::Relaxed) == 0 {
+        if self.table.census.paused() == 0 {
             return None;
         }
         let mut hosts = self.service.workers();
         hosts.retain(|host| !host.draining && self.links.has(&host.worker));
-        let mut room: BTreeMap<_, _> =
-            hosts.into_iter().map(|host| (host.worker, host.capacity.memory_bytes.unwrap_or(u64::MAX))).collect();
+        let memory = |capacity: Capacity| capacity.memory_bytes.unwrap_or(u64::MAX);
         // Cap the request at the largest host's memory, because an even larger sandbox runs alone on that host.
-        let bytes = bytes.min(*room.values().max()?);
-        let all = self.table.all();
-        for record in all.iter().map(|sandbox| sandbox.record()) {
-            if let Some(place) = record.place()
-                && (matches!(record.state, SandboxState::Running { .. })
-                    || !record.container.equipment.fits_a_snapshot())
-                && let Some(room) = room.get_mut(&place.worker)
-            {
-                *room = room.saturating_sub(self.reserved_bytes(&record.container));
-            }
-        }
-        let would_help = |worker: &WorkerId| {
-            room.get(worker).is_some_and(|room| *room >= bytes) && !matches!(waits, Waits::At(other) if other != worker)
-        };
-        let candidates = all.into_iter().filter_map(|sandbox| {
-            let record = sandbox.record();
-            let SandboxState::Stopped { place, paused_at_ms } = &record.state else { return None };
-            let can_give_way = would_help(&place.worker)
-                && record.container.equipment.fits_a_snapshot()
-                && sandbox.turn.try_lock().is_ok();
-            let rank = (sandbox.failed_stores.load(Ordering::Relaxed), *paused_at_ms);
-            can_give_way.then_some((rank, sandbox))
+        let bytes = bytes.min(hosts.iter().map(|host| memory(host.capacity)).max()?);
+        hosts.retain(|host| !matches!(waits, Waits::At(worker) if *worker != host.worker));
+        let paused =
+            hosts.iter().flat_map(|host| self.table.census.evictable(&host.worker, memory(host.capacity), bytes));
+        let candidates = paused.filter_map(|sandbox| {
+            let SandboxState::Stopped { paused_at_ms, .. } = sandbox.record().state else { return None };
+            let is_idle = sandbox.turn.try_lock().is_ok();
+            is_idle.then_some(((sandbox.failed_stores.load(Ordering::Relaxed), paused_at_ms), sandbox))
         });
         candidates.min_by_key(|(rank, _)| *rank).map(|(_, sandbox)| sandbox)
     }

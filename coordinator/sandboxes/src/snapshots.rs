@@ -147,6 +147,7 @@ fn template_of(record: &Record, name: TemplateName, files: KeptFiles) -> Templat
         container: Container { files: Some(files), ..record.container.clone() },
         settings: record.settings.clone(),
         service: record.service.clone(),
+        setup: None,
         source: Source::Sandbox(record.id.clone()),
     }
 }

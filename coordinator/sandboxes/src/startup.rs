@@ -51,9 +51,13 @@ impl Sandboxes {
     pub(crate) async fn start_service(
         self: &Arc<Self>,
         sandbox: &Arc<Sandbox>,
+        setup: Option<&str>,
         abandoned: impl Future<Output = ()>,
     ) -> Result<(), SandboxError> {
         let record = sandbox.record();
+        if let Some(setup) = setup {
+            Box::pin(self.run_setup(sandbox, setup)).await?;
+        }
         if record.container.equipment.may_have_programs() {
             // The sandbox's own time begins when it is ready.
             self.set_timeout(sandbox, STARTUP_MS_MAX + AWAY_MAX.as_secs() * 1000).await?;
@@ -73,6 +77,21 @@ impl Sandboxes {
             self.update(sandbox, ready, DocumentChanges::new()).await?;
         }
         Ok(())
+    }
+
+    async fn run_setup(self: &Arc<Self>, sandbox: &Arc<Sandbox>, setup: &str) -> Result<(), SandboxError> {
+        // The client's variables may have replaced the image's PATH.
+        let script = format!("PATH=$PATH:/usr/bin:/bin\n{setup}");
+        let start = Start {
+            argv: [SHELL, "-p", "-c", &script].map(str::to_owned).into(),
+            user: Some("0".to_owned()),
+            workdir: Some("/".to_owned()),
+            ..Start::default()
+        };
+        match self.start(Arc::clone(sandbox).into(), start).await?.finish().await? {
+            (ended, _) if ended.status == Status::Code(0) => Ok(()),
+            (_, output) => Err(SandboxError::Invalid(format!("cannot create the account `user`: {output}"))),
+        }
     }
 
     async fn run_start_command(

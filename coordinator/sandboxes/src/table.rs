@@ -14,6 +14,7 @@ use longshore_storage::store::documents::{Collection as _, DocumentChanges};
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
+use crate::census::Census;
 use crate::lifecycle::{self, Event};
 use crate::{SandboxError, Sandboxes};
 
@@ -26,16 +27,9 @@ pub(crate) struct Table {
     /// This coordinator's current term as the leader. It is set only after the sandbox records have been loaded into
     /// `all`.
     term: watch::Sender<Option<Term>>,
-    pub(crate) counts: Counts,
+    pub(crate) census: Census,
     /// Signals each jump of the wall clock.
     pub(crate) clock_jumps: watch::Sender<()>,
-}
-
-/// The number of sandboxes in each phase.
-#[derive(Default)]
-pub(crate) struct Counts {
-    pub(crate) running: AtomicU32,
-    pub(crate) paused: AtomicU32,
 }
 
 /// The leader's handle to one sandbox. It is valid only for the term of leadership in which it was created.

@@ -49,6 +49,9 @@ pub struct Template {
     pub(crate) container: Container,
     pub(crate) settings: Settings,
     pub(crate) service: Option<StartCommand>,
+    /// A script that each new sandbox runs first, as root.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) setup: Option<String>,
     pub(crate) source: Source,
 }
 
@@ -189,6 +192,7 @@ impl Sandboxes {
             },
             settings: Settings::default(),
             service: None,
+            setup: None,
             source: Source::Named,
         }
     }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use longshore_documents::sandboxes::{Ending, Phase, Record, SandboxRecords, SandboxState, read_pages, stored};
@@ -15,7 +14,6 @@ use tokio::time::sleep;
 
 use crate::lifecycle::{self, Due, Event};
 use crate::operations::live;
-use crate::table::Counts;
 use crate::unwanted::{Unwanted, UnwantedSnapshots, wanted};
 use crate::{Sandbox, SandboxError, Sandboxes};
 
@@ -74,9 +72,9 @@ impl Sandboxes {
     }
 
     fn report_counts(&self) {
-        let Counts { running, paused } = &self.table.counts;
-        for (state, count) in [("running", running), ("paused", paused)] {
-            metrics::gauge!("longshore_sandboxes", "state" => state).set(count.load(Ordering::Relaxed));
+        let census = &self.table.census;
+        for (state, count) in [("running", census.running()), ("paused", census.paused())] {
+            metrics::gauge!("longshore_sandboxes", "state" => state).set(count);
         }
         metrics::gauge!("longshore_sandboxes", "state" => "spare").set(self.spares.count() as f64);
     }
@@ -95,7 +93,7 @@ impl Sandboxes {
             if record.is_forgotten(wall_ms()) {
                 return self.table.forget(&record.id);
             }
-            let _counted = Counted::new(&self.table.counts, record.phase(wall_ms()));
+            let _counted = self.table.census.count(&sandbox, self.reserved_bytes(&record.container));
             let mut saved =
                 self.service.live.as_ref().zip(record.place()).map(|(live, at)| live.feed.subscribe(at.claim.run));
             sleep(TICK).await;
@@ -172,27 +170,6 @@ impl Sandboxes {
         let snapshots = due.iter().map(|it| (it.snapshot.clone(), it.engine.clone())).collect();
         self.service.command(|reply| Request::RemoveSnapshots { snapshots, reply }).await?;
         Ok(self.service.save(due.iter().flat_map(|it| wanted(&it.snapshot)).collect()).await?)
-    }
-}
-
-/// Counts one sandbox for as long as this value lives.
-struct Counted<'a>(&'a AtomicU32);
-
-impl<'a> Counted<'a> {
-    fn new(counts: &'a Counts, phase: Phase) -> Option<Self> {
-        let count = match phase {
-            Phase::Running => &counts.running,
-            Phase::Paused => &counts.paused,
-            Phase::Ended => return None,
-        };
-        count.fetch_add(1, Ordering::Relaxed);
-        Some(Self(count))
-    }
-}
-
-impl Drop for Counted<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
