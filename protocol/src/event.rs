@@ -73,6 +73,9 @@ pub enum Event {
         /// The image's id on the sender's Engine.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         id: Option<String>,
+        /// Whether the worker has pulled the image itself.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pulled: bool,
         /// The keys of the image's layers, lowest first.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         layers: Vec<ImageKey>,

@@ -76,16 +76,24 @@ pub fn split_registry(reference: &str) -> (&str, &str) {
     }
 }
 
+/// Adds a digest to a reference that has none. The tag stays, for people to read.
+pub fn with_digest(image: &str, digest: &str) -> String {
+    match image.rsplit('/').next() {
+        Some(last) if last.contains('@') => image.to_owned(),
+        Some(last) if last.contains(':') => format!("{image}@{digest}"),
+        _ => format!("{image}:latest@{digest}"),
+    }
+}
+
 /// A short name for an image reference. All spellings of a reference have the same key. Keys only guide placement, so
 /// a collision does no harm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct ImageKey(u32);
 
 impl ImageKey {
-    /// The key of a reference. A digest after a tag is ignored.
+    /// The key of a reference.
     pub fn of(reference: &str) -> Self {
         let (registry, path) = split_registry(reference);
-        let path = path.split('@').next().filter(|name| name.contains(':')).unwrap_or(path);
         let path = path.trim_start_matches("library/").trim_end_matches(":latest");
         Self::of_text(&format!("{registry}/{path}"))
     }

@@ -78,6 +78,7 @@ pub(crate) async fn run(args: &[String]) -> Result<()> {
         let blobs = BlobSource::Http { coordinator: coordinator.clone(), token: None };
         let config = Config {
             slots: slots.parse()?,
+            pull: Some(longshore_protocol::pull::PullPolicy::Missing),
             memory_bytes: Some(MEMORY_BYTES),
             relay: Some(Relay { url: coordinator.clone(), token: None }),
             ..Config::new(prefix.clone(), std::path::Path::new(dir).join(n.to_string()), blobs)

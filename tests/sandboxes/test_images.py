@@ -51,7 +51,7 @@ def gated(port):
 def test_a_template_that_adds_nothing_has_no_snapshot_and_keeps_its_content(new_fleet):
     fleet = new_fleet().start_worker()
     image = f"127.0.0.1:{fleet.registry()}/task"
-    version = publish(fleet, image, script="userdel user && rm -r /home/user")
+    version = publish(fleet, image, script="userdel user && rm -r /home/user /usr/local/lib")
     before = set(docker("images", "--quiet", "longshore/*").split())
     plain = build(Template().from_image(image))
     with_variables = build(Template().from_dockerfile(f"FROM {image}\nENV A=1\nENV B=$A$A"))

@@ -82,11 +82,20 @@ pub(crate) async fn create(
     let mut new: New = parse(&body)?;
     let template = new.template.take().unwrap_or_else(|| "base".to_owned());
     let (patience, _waiting) = Patience::of_request();
-    let is_sdk = header(&headers, "user-agent").is_some_and(|agent| agent.starts_with("e2b-"));
+    let is_sdk = header(&headers, "user-agent").is_some_and(is_retrying_sdk);
     let wanted = new.wanted(if is_sdk { patience.strict() } else { patience })?;
     let creating = Arc::clone(&sandboxes);
     let sandbox = sandboxes.term().await?.finish(async move { creating.create(&by, &template, wanted).await }).await?;
     Ok((StatusCode::CREATED, Json(described(&sandboxes, &domain, &sandbox.record()))))
+}
+
+/// An older SDK would fail at a 429, even if its user has given it the time for a long pull.
+fn is_retrying_sdk(user_agent: &str) -> bool {
+    [("e2b-python-sdk/", [2, 68]), ("e2b-js-sdk/", [2, 62])].into_iter().any(|(name, oldest)| {
+        user_agent
+            .strip_prefix(name)
+            .is_some_and(|it| it.split('.').map_while(|part| part.parse::<u32>().ok()).ge(oldest))
+    })
 }
 
 /// Lists sandboxes, newest first unless the query has `order=asc`.

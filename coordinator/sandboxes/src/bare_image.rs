@@ -2,11 +2,19 @@
 
 use longshore_core::journal::Entry;
 use longshore_protocol::RunId;
+use longshore_protocol::pull::with_digest;
 use serde::{Deserialize, Serialize};
 
 use crate::build_steps::{FIRST_STEP, last_script};
 use crate::recipe::{Action, Recipe};
 use crate::{SandboxError, Sandboxes, default_user};
+
+/// Ends the preliminary step. It reports the value [`SLOW_TO_OPEN`] if the default user would need so many directories
+/// and files changed that a snapshot is better than changing them in each sandbox.
+pub(crate) const PROBE: &str = r#"
+count=$({ find /code /usr/local -type d ! -perm -777 || :; find /home/user -user 0 || :; } 2>/dev/null | wc -l)
+[ "$count" -le 256 ] || echo slow_to_open=1 >>"$LONGSHORE_OUTPUT""#;
+pub(crate) const SLOW_TO_OPEN: &str = "slow_to_open";
 
 /// What such a template has in place of a snapshot.
 #[derive(Serialize, Deserialize)]
@@ -40,22 +48,14 @@ impl Sandboxes {
             return Ok(None);
         }
         let entries = self.service.store.entries_of_step(preliminary, &FIRST_STEP.into()).await?;
-        let digest = entries
-            .into_iter()
-            .rev()
-            .find_map(|(_, entry)| if let Entry::ImageResolved { found, .. } = entry { found?.digest } else { None });
+        let digest = entries.into_iter().rev().find_map(|(_, entry)| {
+            let Entry::ImageResolved { found, .. } = entry else { return None };
+            // The containerd store gives even a local image a digest, which is its id.
+            found.filter(|it| it.pulled || it.digest != it.id)?.digest
+        });
         let Some(reference) = digest.map(|digest| with_digest(&recipe.image, &digest)) else { return Ok(None) };
         let policy = self.service.policy().await?;
         let is_allowed = policy.of(&self.config.pool).is_none_or(|rules| rules.allows_image(&reference));
         Ok(is_allowed.then(|| BareImage { reference, setup: last_script(recipe) }))
-    }
-}
-
-/// Keeps the tag, by which the coordinator knows the hosts that have the image.
-fn with_digest(image: &str, digest: &str) -> String {
-    match image.rsplit('/').next() {
-        Some(last) if last.contains('@') => image.to_owned(),
-        Some(last) if last.contains(':') => format!("{image}@{digest}"),
-        _ => format!("{image}:latest@{digest}"),
     }
 }

@@ -20,7 +20,7 @@ use longshore_supervisor::calls::Settings;
 use longshore_wire::logs::event::{LogEvent, LogLine};
 use serde::{Deserialize, Serialize};
 
-use crate::bare_image::BareImage;
+use crate::bare_image::{BareImage, PROBE, SLOW_TO_OPEN};
 use crate::build_steps::{FIRST_STEP, LAST_STEP};
 use crate::launch::pipeline;
 use crate::recipe::Recipe;
@@ -214,7 +214,8 @@ impl Sandboxes {
             return Err(SandboxError::Invalid(format!("build {run} was started before")));
         }
         recipe.check().map_err(SandboxError::Invalid)?;
-        let script = expansion::script(&recipe).or_else(|| recipe.adds_nothing().then(|| ":".to_owned()));
+        let script = expansion::script(&recipe);
+        let script = if recipe.adds_nothing() { Some(script.unwrap_or_default() + PROBE) } else { script };
         let (steps, settings) = match &script {
             Some(script) => (self.expansion_steps(&recipe, script), Settings::default()),
             None => self.steps_of(&recipe, self.service.policy().await?.of(&self.config.pool)),
@@ -257,9 +258,11 @@ impl Sandboxes {
         let submitted = async {
             let literal = literal.map_err(SandboxError::Invalid)?;
             let (steps, settings) = self.steps_of(&literal, self.service.policy().await?.of(&self.config.pool));
-            let bare = self.bare_image(&literal, run).await?;
+            let is_slow =
+                literal.ends_as_default_user() && outputs.is_some_and(|it| it.values.contains_key(SLOW_TO_OPEN));
+            let bare = if is_slow { None } else { self.bare_image(&literal, run).await? };
             // Every build has a run, whose id names it.
-            let steps = if bare.is_some() { self.expansion_steps(&literal, ":") } else { steps };
+            let steps = if bare.is_some() { self.expansion_steps(&literal, PROBE) } else { steps };
             self.submit_steps(&Caller::acting_for(&build.tenant), build.run, &build.order, steps)
                 .await
                 .map(|()| (settings, bare))

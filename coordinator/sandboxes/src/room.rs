@@ -18,6 +18,9 @@ use crate::{Sandbox, SandboxError, Sandboxes};
 /// How often to check whether a sandbox that has not started is waiting for memory.
 const PAUSE: Duration = Duration::from_secs(1);
 
+/// While no memory could be freed, the check is made only after so many pauses. Hundreds of requests may wait at once.
+const QUIET_PAUSES: u64 = 10;
+
 /// On which worker, if any, freeing memory would help a sandbox that is waiting to start.
 enum Waits {
     Anywhere,
@@ -44,8 +47,15 @@ impl Sandboxes {
         patience: &Patience,
     ) -> SandboxError {
         let mut has_waited_for_room = false;
+        let mut pauses = 0_u64;
         loop {
             sleep(PAUSE).await;
+            pauses += 1;
+            let can_act =
+                patience.is_due() || patience.has_left() || self.spares.count() > 0 || self.table.census.paused() > 0;
+            if !can_act && !pauses.is_multiple_of(QUIET_PAUSES) {
+                continue;
+            }
             let waits = self.waits_for_room(run).await.ok().flatten();
             if let Some(Waits::Image(image)) = &waits
                 && !patience.has_left()

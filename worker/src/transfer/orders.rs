@@ -8,7 +8,7 @@ use longshore_engine::{Engine, EngineError};
 use longshore_protocol::dockerfile::{PlatformBase, on_this_platform};
 use longshore_protocol::event::Event;
 use longshore_protocol::process::Tasks;
-use longshore_protocol::pull::{ImageKey, ImageRules, PinnedImage};
+use longshore_protocol::pull::{ImageKey, ImageRules, PinnedImage, with_digest};
 use longshore_protocol::transfer::{Fetch, Push, Transfer, TransferEnd, TransferFault};
 use longshore_protocol::{RunId, SnapshotId};
 use parking_lot::{Mutex, MutexGuard};
@@ -163,7 +163,11 @@ async fn resolve<E: Engine>(images: &RunImages<'_, E>, name: &str, pull: bool) -
     images.context.host_caches.note_lookup(name, image.is_some());
     let id = found.as_ref().and_then(|found| found.id.clone());
     let digest = found.and_then(|found| found.digest);
-    Event::Resolved { run: images.run, reference: name.to_owned(), image, digest, id, layers, rate_limited }
+    if let Some(digest) = &digest {
+        images.context.host_caches.note_lookup(&with_digest(name, digest), true);
+    }
+    let pulled = image.is_some_and(|hash| images.context.host_caches.has_pulled(hash));
+    Event::Resolved { run: images.run, reference: name.to_owned(), image, digest, id, pulled, layers, rate_limited }
 }
 
 /// An image, and the keys of its layers.

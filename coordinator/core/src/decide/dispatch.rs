@@ -39,12 +39,11 @@ impl Core {
             }
             _ => None,
         };
-        match placed {
-            Some((queue, base)) => self.send_job(id, index, queue, base, now, out),
-            None => {
-                self.leave_lane(id, index);
-                self.changed.insert((id, index));
-            }
+        if let Some((queue, base)) = placed {
+            self.send_job(id, index, queue, base, now, out);
+        } else {
+            self.leave_lane(id, index);
+            self.changed.insert((id, index));
         }
     }
 

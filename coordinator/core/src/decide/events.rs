@@ -9,6 +9,7 @@ use longshore_protocol::event::{
     AttemptId, AttemptRecord, AttemptResult, Event, EventMessage, Finished, Hello, Phase, Started,
 };
 use longshore_protocol::outcome::{CancelledBy, InfraStage, Outcome};
+use longshore_protocol::pull::with_digest;
 
 use super::{Core, Decision, Fenced, Sender, Start};
 use crate::fleet::Unjoined;
@@ -61,9 +62,18 @@ impl Core {
                 self.note_presence(sender.worker, reference, false);
                 self.on_resolve_refused(sender.worker, *run, reference, out);
             }
-            Event::Resolved { run, reference, image, digest, id, layers, rate_limited: false } => {
+            Event::Resolved { run, reference, image, digest, id, pulled, layers, rate_limited: false } => {
                 let engine = self.state.workers[sender.worker].hello.engine.clone();
-                let found = image.map(|image| ResolvedImage { image, engine, digest: digest.clone(), id: id.clone() });
+                let found = image.map(|image| ResolvedImage {
+                    image,
+                    engine,
+                    digest: digest.clone(),
+                    id: id.clone(),
+                    pulled: *pulled,
+                });
+                if let Some(digest) = digest {
+                    self.note_presence(sender.worker, &with_digest(reference, digest), true);
+                }
                 self.note_presence(sender.worker, reference, found.is_some());
                 self.fleet.image_hosts.note_layers(reference, layers, sender.worker, self.fleet.tick);
                 self.on_resolved(sender.worker, *run, reference, found.as_ref(), now, out);

@@ -104,11 +104,6 @@ impl Core {
         }
     }
 
-    /// A queued job cannot move, and a step must not wait for its image's host behind a long step.
-    fn stays_movable(&self, lane: &Lane, step: &ReadyStep) -> bool {
-        self.beside_images.contains_key(&(step.run, step.step)) && !self.has_free_slot(lane)
-    }
-
     /// Whether `step` must wait so that a step from another lane (waiting line) can have the slot. Fairness between
     /// lanes must be enforced here, because a worker always prefers its own job queue to the pool's queue.
     fn yields(&mut self, lane: &Lane, step: &ReadyStep) -> bool {

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use longshore_protocol::capacity::Size;
 use longshore_protocol::control::Control;
 use longshore_protocol::features::Sandbox;
 use longshore_protocol::job::Base;
@@ -13,13 +14,17 @@ use longshore_protocol::pull::{ImageKey, ImageRules};
 use longshore_protocol::{RunId, WorkerId};
 
 use super::placement::Placement;
+use super::ready_step::ready_step;
 use super::{Core, Decision};
 use crate::fleet::Presence;
-use crate::schedule::{Lane, WorkerSlots};
+use crate::schedule::{Lane, ReadyStep, WorkerSlots};
 use crate::state::Run;
 
 /// The longest wait for a full host while another has room. A request for a sandbox is refused after 45 s.
 const WAIT_TICKS_MAX: u64 = 30;
+
+/// On a busy fleet, a row waits this long for a host with an image that few other rows use.
+const RARE_WAIT_TICKS: u64 = 300;
 
 /// From this many uses on, an image is likely to be used again, so a copy that only evens out the load pays off.
 const POPULAR_USES: usize = 10;
@@ -72,6 +77,7 @@ impl Core {
         let worker = match self.ready.lane_of(run.id, index).map(|lane| &**lane) {
             Some(Lane::Worker(_, worker, _)) => Some(worker).filter(|worker| self.could_get(worker, run, index))?,
             Some(_) => return None,
+            None if self.taking_any_host.contains(&(run.id, index)) => return None,
             None => self.best_host(run, index)?,
         };
         Some(Placement::on_worker(&run.planned(index).spec.pool, worker.clone(), base.clone()))
@@ -87,7 +93,10 @@ impl Core {
             self.slots.able(&run.planned(index).spec.pool, run.pipeline.needs).filter(|(_, it)| it.slots > 0);
         // If every host has the image, nothing is gained by a choice.
         open.nth(hosts.len())?;
-        let rank = |worker: &&WorkerId| (!self.could_start(worker, run, index, 0), self.backlog(worker, run, index));
+        let rank = |worker: &&WorkerId| {
+            let backlog = self.backlog(worker, run, index);
+            (!self.could_start(worker, run, index, backlog - self.load(worker)), backlog)
+        };
         let best = hosts.into_iter().min_by_key(rank)?;
         // An image that cannot be pulled ahead gets to another host only with a step.
         (self.can_pull_ahead(run, index) || self.better_host(best, run, index).is_none()).then_some(best)
@@ -105,10 +114,44 @@ impl Core {
             && !self.hosts_with(run.image_key(index), Presence::Pulling, run, index).is_empty()
     }
 
+    /// A queued job cannot move, and a step must not wait for its image's host behind a long step. A row is queued all
+    /// the same if other runs, which queue their jobs in advance, would otherwise take its share.
+    pub(super) fn stays_movable(&mut self, lane: &Lane, step: &ReadyStep) -> bool {
+        self.beside_images.contains_key(&(step.run, step.step))
+            && !self.has_free_slot(lane)
+            && !self.is_owed_a_slot(step.run, step.step)
+    }
+
+    /// Whether a row goes before a step that waits for any host of its pool, or for the Engine of the row's host.
+    fn is_owed_a_slot(&mut self, id: RunId, index: usize) -> bool {
+        let run = &self.state.runs[&id];
+        let lane = self.ready.lane_of(id, index).filter(|_| run.has_image_of_row(index)).cloned();
+        let Some(Lane::Worker(pool, worker, _)) = lane.as_deref() else { return false };
+        let engine = self.state.workers[worker].hello.engine.clone();
+        let mut rivals = vec![Lane::Pool(pool.clone())];
+        rivals.extend(self.ready.able_lanes(pool));
+        rivals.extend(self.ready.alike(&Lane::Engine(pool.clone(), engine, Size::NONE)));
+        let own = ready_step(run, id, index);
+        rivals
+            .iter()
+            .any(|lane| self.ready.first(lane, &self.shares).is_some_and(|it| self.goes_before(pool, &own, &it)))
+    }
+
+    /// Whether rows should take any host, because other runs never leave one idle that could pull their image.
+    fn gives_up_image(&mut self, image: ImageKey, steps: &[(RunId, usize)]) -> bool {
+        let hosts = &self.fleet.image_hosts;
+        // Waiting rows count twice, because more of them are usually not loaded yet.
+        let is_popular = 2 * steps.len() + hosts.uses(image) >= POPULAR_USES;
+        let patience = if is_popular { hosts.pull_ticks(image).min(WAIT_TICKS_MAX) } else { RARE_WAIT_TICKS };
+        self.fleet.tick - self.beside_images[&steps[0]] > patience && self.is_owed_a_slot(steps[0].0, steps[0].1)
+    }
+
     /// Called when a step begins to wait in a lane.
     pub(super) fn note_wait_for_host(&mut self, id: RunId, index: usize, lane: &Lane) {
         if matches!(lane, Lane::Worker(..)) && self.state.runs[&id].seeks_its_image(index) {
             self.beside_images.entry((id, index)).or_insert(self.fleet.tick);
+        } else {
+            self.beside_images.remove(&(id, index));
         }
     }
 
@@ -131,6 +174,7 @@ impl Core {
     /// On each tick, looks for other hosts for the steps that wait for one that has their image.
     pub(super) fn spread_images(&mut self, out: &mut Decision) {
         self.beside_images.retain(|(id, index), _| self.ready.lane_of(*id, *index).is_some());
+        self.taking_any_host.clear();
         let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for &(id, index) in self.beside_images.keys() {
             if let Some(Lane::Worker(_, worker, size)) = self.ready.lane_of(id, index).map(|lane| &**lane) {
@@ -142,8 +186,14 @@ impl Core {
         }
         for ((image, worker, _), steps) in groups {
             let (id, index) = steps[0];
+            let gives_up = self.gives_up_image(image, &steps);
+            self.taking_any_host.extend(steps.iter().filter(|_| gives_up));
             let run = &self.state.runs[&id];
-            if self.best_host(run, index).is_none_or(|best| *best != worker && self.could_start(best, run, index, 0)) {
+            if gives_up
+                || self
+                    .best_host(run, index)
+                    .is_none_or(|best| *best != worker && self.could_start(best, run, index, 0))
+            {
                 for (id, index) in steps {
                     self.leave_lane(id, index);
                     self.changed.insert((id, index));

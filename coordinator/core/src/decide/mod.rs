@@ -101,6 +101,8 @@ pub struct Core {
     sources_checks: BTreeMap<(RunId, usize), sources::SourcesCheck>,
     /// The steps that wait for a host because it has their image, each with the tick at which the wait began.
     beside_images: BTreeMap<(RunId, usize), u64>,
+    /// The steps that have given up that wait at the last tick.
+    taking_any_host: BTreeSet<(RunId, usize)>,
     resolving: BTreeMap<(RunId, ImageName), Resolving>,
     /// The image names that a run could not resolve, and will resolve again before the next attempt. The value is a
     /// worker that has since reported having the image, if any. This map is lost when the leader changes. That is safe:
@@ -221,6 +223,7 @@ impl Core {
             demands: Demands::default(),
             equal: EqualSteps::default(),
             sources_checks: BTreeMap::new(),
+            taking_any_host: BTreeSet::new(),
             beside_images: BTreeMap::new(),
             resolving: BTreeMap::new(),
             to_resolve_again: BTreeMap::new(),

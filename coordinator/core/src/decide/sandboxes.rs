@@ -22,8 +22,7 @@ impl Core {
 
     /// The number of started sandboxes on a worker. They hold no slot.
     pub(crate) fn live_sandboxes(&self, worker: &WorkerId) -> usize {
-        let Some(worker) = self.state.workers.get(worker) else { return 0 };
-        worker.owned.keys().filter(|key| self.is_live_sandbox(**key)).count()
+        self.state.workers.get(worker).map_or(0, |worker| worker.live_sandboxes.len())
     }
 
     /// Notes the snapshot that a new run's sandbox starts from, so that the snapshot can be transferred and is not

@@ -35,6 +35,9 @@ pub struct ResolvedImage {
     /// The image's id on the Docker Engine that resolved it. The id stays valid when a new build takes over the name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
+    /// Whether the worker has pulled the image itself.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pulled: bool,
 }
 
 /// A key that identifies everything that determines a step's result, including the tenant. It consists of hex digits

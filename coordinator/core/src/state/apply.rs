@@ -175,11 +175,13 @@ impl JournalState {
         // was copied.
         ensure(known.is_none_or(|known| known.incarnation.start < incarnation.start), "a later start is known")?;
         let known = self.workers.remove(id);
-        let (mut owned, mut spooled) = known.map(|known| (known.owned, known.spooled)).unwrap_or_default();
+        let (mut owned, live_sandboxes, mut spooled) =
+            known.map(|known| (known.owned, known.live_sandboxes, known.spooled)).unwrap_or_default();
         // Reset the attempts' event numbers to 0, so that even the restarted worker's first heartbeat is expected to
         // list all of them.
         owned.values_mut().chain(spooled.values_mut()).for_each(|number| *number = 0);
-        let worker = Worker { incarnation, hello: hello.clone(), number: 0, alive: true, owned, spooled };
+        let worker =
+            Worker { incarnation, hello: hello.clone(), number: 0, alive: true, owned, live_sandboxes, spooled };
         self.workers.insert(id.clone(), worker);
         Ok(())
     }

@@ -69,7 +69,8 @@ impl JournalState {
         container: &str,
         at: Millis,
     ) -> Checked {
-        let (run, step) = self.of(run, execution)?;
+        let run = self.runs.get_mut(&run).ok_or("there is no such run")?;
+        let step = run.find(&execution).ok_or("the run has no such execution")?;
         let current = Self::current(run, step, attempt)?;
         ensure(current.owner.is_some(), "the attempt has no owner")?;
         ensure(current.started_at.is_none(), "it started before")?;
@@ -77,6 +78,11 @@ impl JournalState {
         current.container = Some(container.to_owned());
         let base = current.base.clone();
         let owner = current.owner.clone();
+        if run.sandbox(step).is_some()
+            && let Some(worker) = owner.as_ref().and_then(|owner| self.workers.get_mut(owner))
+        {
+            worker.live_sandboxes.insert(AttemptKey { run: run.id, step, attempt });
+        }
         // P32: do not update the parent if this step belongs to a data set row and the parent does not. A row must not
         // change state outside itself. No update is needed either, because such a parent always has a snapshot.
         if let Some(parent) = run.parent(step).filter(|parent| is_of_row(*parent) == is_of_row(step))
@@ -123,6 +129,7 @@ impl JournalState {
         let worker = self.workers.get_mut(&owner).expect("an owner has joined");
         let key = AttemptKey { run: id, step: index, attempt };
         let number = worker.owned.remove(&key).expect("an owner owns its attempt");
+        worker.live_sandboxes.remove(&key);
         worker.spooled.insert(key, number);
         if let End::Finished(result) = end
             && !detached

@@ -196,6 +196,8 @@ pub(crate) struct Worker {
     /// The worker's unfinished attempts, each with the number of the event in which the worker accepted it. Every
     /// heartbeat sent after that event must list the attempt (P7).
     pub(crate) owned: BTreeMap<AttemptKey, u64>,
+    /// INVARIANT: the attempts in `owned` that are sandboxes and have started.
+    pub(crate) live_sandboxes: std::collections::BTreeSet<AttemptKey>,
     /// The worker's finished attempts whose logs are not fully stored yet. Each has an event number, after which every
     /// heartbeat must list the attempt.
     pub(crate) spooled: BTreeMap<AttemptKey, u64>,

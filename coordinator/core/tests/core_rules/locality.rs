@@ -101,6 +101,7 @@ fn a_new_image_goes_to_a_host_with_its_family_only_if_that_shares_layers() {
                 digest: None,
                 id: None,
                 layers: [base, "packages", name].map(ImageKey::of_text).into(),
+                pulled: false,
                 rate_limited: false,
             };
             core.event("a", resolved);

@@ -34,6 +34,7 @@ fn refuse_question(core: &mut TestCore, run: RunId) -> Decision {
             digest: None,
             id: None,
             layers: Vec::new(),
+            pulled: false,
             rate_limited: true,
         },
     )

@@ -126,3 +126,20 @@ fn the_image_of_a_row_leaves_journal_and_state_with_the_row() {
         assert!(!fleet.core.journal.iter().any(|(entry, _)| matches!(entry, Entry::ImageResolved { .. })));
     }
 }
+
+#[test]
+fn rows_of_one_image_get_their_share_of_a_fleet_that_is_never_idle() {
+    let mut fleet = Fleet::new("for_each: {range: 1, repeat: 40}, priority: 1");
+    for host in fleet.hosts.values_mut() {
+        host.pulled.extend(["other", "i0", "i1"].map(str::to_owned));
+    }
+    let (other, submitted) = fleet.core.submit_file("steps:\n- {name: o, image: other, for_each: {range: 200}}");
+    fleet.follow(&submitted);
+    let resolved = fleet.core.resolve_name("a", other, "other", Some(image()));
+    fleet.follow(&resolved);
+    fleet.finish_pulls();
+    let ticked = fleet.core.ticks(2);
+    fleet.follow(&ticked);
+    fleet.work(&["b"]);
+    assert!(fleet.hosts["b"].ran.iter().take(5).any(|image| image != "other"));
+}

@@ -54,7 +54,16 @@ impl TestCore {
         let reference = name.to_owned();
         self.event(
             worker,
-            Event::Resolved { run, reference, image, digest: None, id: None, layers: Vec::new(), rate_limited: false },
+            Event::Resolved {
+                run,
+                reference,
+                image,
+                digest: None,
+                id: None,
+                layers: Vec::new(),
+                pulled: false,
+                rate_limited: false,
+            },
         )
     }
 
