@@ -25,8 +25,13 @@ shift
 ip link set lo up
 export DO_NOT_TRACK=1 OTEL_SDK_DISABLED=true
 # Harbor's Docker mode, with which our provider is compared, needs compose, buildx and a recent Engine.
-if [ "${1:-}" = harnesses ]; then export PATH=$cache/docker-sid:$cache/docker-plugins:$PATH; fi
-start_services sandboxes rabbitmq,docker-1,docker-2
+if [ "${1:-}" = harnesses ]; then
+    export PATH=$cache/docker-sid:$cache/docker-plugins:$PATH
+    start_services sandboxes rabbitmq,docker-1,docker-2
+else
+    # The Engines pull from registries on this loopback.
+    start_services sandboxes rabbitmq,docker-1,docker-2 --host-network
+fi
 for engine in "$LONGSHORE_TEST_DOCKER_1" "$LONGSHORE_TEST_DOCKER_2"; do
     DOCKER_HOST=$engine "$root/scripts/base-image.sh" sandbox longshore-test/sandbox:latest
 done

@@ -57,13 +57,21 @@ impl Fleet {
             assert!(host.pulled.contains(reference), "a pull must not hold a slot");
             host.ran.push(reference.clone());
             host.jobs.push_back(job.clone());
-            let started = self.core.start_in(name(&queue), &claim_of(&job), "c");
-            self.follow(&started);
+            if host.jobs.len() == 1 {
+                self.start_next(name(&queue));
+            }
         }
         for (worker, command) in decision.commands() {
             if let Control::Resolve { reference, pull: true, .. } = command {
                 self.hosts.get_mut(worker.as_str()).unwrap().told.insert(reference);
             }
+        }
+    }
+
+    fn start_next(&mut self, host: &'static str) {
+        if let Some(job) = self.hosts[host].jobs.front() {
+            let started = self.core.start_in(host, &claim_of(job), "c");
+            self.follow(&started);
         }
     }
 
@@ -84,6 +92,7 @@ impl Fleet {
             for host in turns {
                 let Some(job) = self.hosts.get_mut(host).unwrap().jobs.pop_front() else { continue };
                 let finished = self.core.finish(host, &claim_of(&job), Outcome::Passed);
+                self.start_next(host);
                 self.follow(&finished);
                 self.finish_pulls();
             }
@@ -141,5 +150,9 @@ fn rows_of_one_image_get_their_share_of_a_fleet_that_is_never_idle() {
     let ticked = fleet.core.ticks(2);
     fleet.follow(&ticked);
     fleet.work(&["b"]);
-    assert!(fleet.hosts["b"].ran.iter().take(5).any(|image| image != "other"));
+    assert!(
+        fleet.hosts["b"].ran.iter().take(5).any(|image| image != "other"),
+        "{:?}",
+        HOSTS.map(|host| &fleet.hosts[host].ran)
+    );
 }
