@@ -314,6 +314,6 @@ def test_a_code_agent_of_smolagents_reaches_its_final_answer():
 def test_the_server_is_never_public_and_comes_back():
     with Sandbox.create(network={"allow_public_traffic": True}) as box:
         assert inside(box, "GET", "/contexts", PORT | {"X-Access-Token": None}).status_code == 403
-        out(box, "pkill -KILL python")
+        out(box, "kill -KILL $(pgrep python)")
         until("the server is back", lambda: inside(box, "GET", "/contexts", PORT).ok)
         assert printed(box, "print(1)") == "1\n"
