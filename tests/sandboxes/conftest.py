@@ -1,7 +1,6 @@
 """Fleets that serve sandboxes, with E2B's SDK pointed at them. `scripts/test-sandboxes.sh` sets the variables."""
 
 import os
-import subprocess
 import uuid
 
 import pytest
@@ -112,8 +111,11 @@ def new_fleet(tmp_path, monkeypatch):
 def two_hosts(new_fleet):
     """A fleet for the examples. It has their image, and room for 32 sandboxes of 1 GiB."""
     fleet = new_fleet("--sandbox-overcommit", 4)
+    # The public image runs as root.
+    docker("build", "--tag", "python:3.11-slim", fleet.write("slim", {"Dockerfile": f"FROM {BASE}\nUSER root"}))
+    docker("save", "--output", fleet.home / "slim.tar", "python:3.11-slim")
+    docker("load", "--input", fleet.home / "slim.tar", engine=SECOND_ENGINE)
     for name, engine in [("near", ENGINE), ("far", SECOND_ENGINE)]:
-        subprocess.run(["docker", "--host", engine, "tag", BASE, "python:3.11-slim"], check=True)
         fleet.start_worker(name, "--docker", engine, "--host-memory", "4GiB")
     return fleet
 
