@@ -15,18 +15,20 @@ use parking_lot::Mutex;
 pub(crate) struct HostCacheUses {
     /// The time of each cache's or image's last use, in ms since the Unix epoch, keyed by [`HostCache::name`].
     pub(crate) times: watch::Sender<BTreeMap<String, u64>>,
-    /// The images that this process has found on the Engine, whoever has put them there, each with its family.
-    found: Mutex<BTreeMap<ImageKey, ImageKey>>,
+    /// The images that this process has found on the Engine, whoever has put them there. Each tag has the keys
+    /// that go when it is evicted: its own, its family's and its digest's.
+    found: Mutex<BTreeMap<ImageKey, BTreeSet<ImageKey>>>,
 }
 
 impl HostCacheUses {
     /// Records the result of looking for an image.
     pub(crate) fn note_lookup(&self, reference: &str, is_here: bool) {
+        let tag = ImageKey::of(reference.split_once('@').map_or(reference, |(tag, _)| tag));
         let mut found = self.found.lock();
         if is_here && found.len() < IMAGES_MAX {
-            found.insert(ImageKey::of(reference), ImageKey::of_family(reference));
+            found.entry(tag).or_default().extend([ImageKey::of(reference), ImageKey::of_family(reference)]);
         } else if !is_here {
-            found.remove(&ImageKey::of(reference));
+            found.remove(&tag);
         }
     }
 
@@ -36,7 +38,7 @@ impl HostCacheUses {
             Some(built @ HostCache::Image(_)) => Some(ImageKey::of(built.as_planned().name())),
             _ => HostCache::parse_pulled(name).map(|(reference, _)| ImageKey::of(reference)),
         };
-        let mut all: BTreeSet<_> = self.found.lock().iter().flat_map(|(image, family)| [*image, *family]).collect();
+        let mut all: BTreeSet<_> = self.found.lock().values().flatten().copied().collect();
         all.extend(self.times.borrow().keys().filter_map(key));
         all.into_iter().take(IMAGES_MAX).collect()
     }
@@ -90,5 +92,20 @@ impl HostCacheUses {
             *uses = now;
             changed
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tag_that_is_gone_takes_its_digest_along() {
+        let uses = HostCacheUses::default();
+        uses.note_lookup("python", true);
+        uses.note_lookup("python:latest@sha256:1", true);
+        assert!(uses.images().contains(&ImageKey::of("python:latest@sha256:1")));
+        uses.note_lookup("python", false);
+        assert_eq!(uses.images(), []);
     }
 }
