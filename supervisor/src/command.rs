@@ -173,7 +173,7 @@ impl Command {
             ran_ms: 0,
             processes_gone: false,
             usage: Usage::default(),
-            sample_at_ms: (groups.knows_memory() && sandbox.is_none()).then(|| now + SAMPLE_MS.start()),
+            sample_at_ms: groups.knows_memory().then(|| now + SAMPLE_MS.start()),
             watch,
             proxy,
             sandbox,
@@ -287,7 +287,8 @@ impl Command {
         let look_at_ms = self.sandbox.as_ref().map_or(look_at_ms, |sandbox| sandbox.deadline_ms(look_at_ms));
         let own = [Some(self.limit_at_ms), self.lease.map(|lease| lease.term_at_ms()), Some(look_at_ms)];
         let own = own.into_iter().flatten().filter(|_| !self.killed);
-        own.chain(self.kill_at_ms).chain(self.sample_at_ms).min()
+        // A sandbox's memory is read only when the loop wakes up anyway.
+        own.chain(self.kill_at_ms).chain(self.sample_at_ms.filter(|_| self.sandbox.is_none())).min()
     }
 
     fn sample_memory(&mut self, now_ms: u64, groups: &Groups) {
@@ -330,10 +331,8 @@ impl Command {
             }
             self.enforce_deadlines(now_ms);
             let is_killed = self.killed;
-            if self.sandbox.take_if(|sandbox| is_killed || sandbox.is_over(now_ms)).is_none() {
-                return;
-            }
-            self.main_status = Some(if is_killed { Status::Signal(KILL) } else { Status::Code(0) });
+            let Some(sandbox) = self.sandbox.take_if(|sandbox| is_killed || sandbox.is_over(now_ms)) else { return };
+            self.main_status = Some(if is_killed { Status::Signal(KILL) } else { Status::Code(sandbox.exit_code) });
             self.ran_ms = now_ms.saturating_sub(self.started_ms);
         }
         if !self.processes_gone {

@@ -104,6 +104,8 @@ pub enum Call {
     },
     /// Kills all of the container's processes. The sandbox stays.
     KillAll,
+    /// Ends the sandbox like a command that exits with this code.
+    Exit(u8),
     /// Changes the size of a process's terminal.
     Resize(Which, Size),
     /// A file operation. A separate process serves it, because a disk may be slow.

@@ -104,6 +104,10 @@ impl Sandbox {
             Call::SignalAlone { process, signal, only_if_handled } => {
                 tree::signal_alone(self.processes.running(&process)?.pid, signal, only_if_handled)?;
             }
+            Call::Exit(code) => {
+                self.exit_code = code;
+                self.life.run_until(now_ms, false);
+            }
             Call::KillAll => _ = sys::signal_all(libc::SIGKILL),
             Call::Resize(process, size) => self.processes.running(&process)?.resize(size)?,
             Call::File(place, action) => {

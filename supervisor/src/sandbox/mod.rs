@@ -79,6 +79,8 @@ pub(crate) struct Sandbox {
     usage: Usage,
     /// The time of the last loop iteration, if no process was running then.
     idle_at_ms: Option<u64>,
+    /// The code with which the sandbox ends when it expires.
+    pub(crate) exit_code: u8,
 }
 
 impl Sandbox {
@@ -104,6 +106,7 @@ impl Sandbox {
             watching: Rc::default(),
             usage: Usage::new(groups, now_ms),
             idle_at_ms: None,
+            exit_code: 0,
         }
     }
 

@@ -27,8 +27,8 @@ pub(crate) mod support;
 mod values;
 
 use longshore_engine::{CommandSpec, Engine, Provided, StepFile};
-use longshore_protocol::InfraStage;
 use longshore_protocol::job::{Base, Job};
+use longshore_protocol::{InfraStage, Outcome};
 
 use super::command::{self, Paths};
 use super::snapshot::record_result;
@@ -123,7 +123,9 @@ pub(super) async fn after_command<E: Engine>(
     is_collected: bool,
 ) -> End {
     let features = &task.job.spec.features;
-    let has_logs = !features.services.is_empty() && features.sandbox.is_none();
+    // A sandbox fails only if it has run a job of a Git host.
+    let has_failed = matches!(end.outcome, Outcome::Failed { .. });
+    let has_logs = !features.services.is_empty() && (features.sandbox.is_none() || has_failed);
     let hands_out = features.values || !features.outputs.is_empty() || has_logs;
     if hands_out && !is_collected {
         end = Box::pin(outputs::collect(context, task, end)).await;

@@ -164,10 +164,12 @@ async fn wait_until_ready<E: Engine>(
 pub(super) async fn read_all<E: Engine>(context: &Context<E>, task: &Task) -> Vec<Found> {
     let mut found = Vec::new();
     for Service { name, docker, .. } in task.job.spec.features.sidecars() {
-        let exit = exit_of(context, task.workspace.container(), name).await.ok().flatten();
-        // A step's Engine is killed with the step's other processes.
-        let exit = exit.filter(|exit| !docker || exit.oom_killed);
-        found.push(Found { name: name.clone(), exit, log: read_log(context, task, name).await });
+        let read_exit = || async { exit_of(context, task.workspace.container(), name).await.ok().flatten() };
+        let own_exit = read_exit().await;
+        let log = read_log(context, task, name).await;
+        // A step's Engine is killed with the step's other processes, and Docker may not have noticed that before.
+        let exit = if *docker { read_exit().await.filter(|exit| exit.oom_killed) } else { own_exit };
+        found.push(Found { name: name.clone(), exit, log });
     }
     found
 }
@@ -180,6 +182,8 @@ pub(super) async fn note_ends(task: &mut Task, found: Vec<Found>) -> Vec<Log> {
         let log = note_unread(task, &name, log).await;
         if let Some(exit) = exit.filter(|_| task.failed_service.as_ref() != Some(&name)) {
             let service = task.job.spec.features.services.iter().find(|service| service.name == name);
+            // The containers in a step's Engine are part of its command.
+            task.observed.limits.extend(service.filter(|it| it.docker).and_then(memory_limit));
             let how = service.map(|service| describe(exit, service)).unwrap_or_default();
             task.note(&format!("the service `{name}` {how} before the step's end")).await;
             if let Some(log) = &log {
@@ -199,8 +203,12 @@ async fn exit_of<E: Engine>(
     context.retrying("service_exit", || context.engine.service_exit(step, name)).await
 }
 
+fn memory_limit(service: &Service) -> Option<LimitHit> {
+    service.resources.memory_bytes.map(|value| LimitHit { limit: LimitKind::Memory, value })
+}
+
 fn describe(ServiceExit { code, oom_killed }: ServiceExit, service: &Service) -> String {
-    match service.resources.memory_bytes.map(|value| LimitHit { limit: LimitKind::Memory, value }) {
+    match memory_limit(service) {
         _ if !oom_killed => format!("exited with {code}"),
         // The Engine does not say whether the container or the host was full.
         Some(limit) => format!("ran out of memory (its limit is `{limit}`)"),
