@@ -228,6 +228,8 @@ impl Coordinator {
             };
             process::spawn(self.closing.clone().run_until_cancelled_owned(both))
         });
+        let runners = self.sandboxes.clone().map(|it| longshore_runners::run(Arc::clone(&self.repositories), it));
+        let runners = runners.map(|it| process::spawn(self.closing.clone().run_until_cancelled_owned(it)));
         let sandboxes =
             self.sandboxes.take().map(|it| process::spawn(self.closing.clone().run_until_cancelled_owned(it.run())));
         let triggers = longshore_ci::run(Arc::clone(&self.repositories), self.upstream.take());
@@ -238,7 +240,7 @@ impl Coordinator {
             stop_server(server).await;
         }
         log_failure(upkeep.await);
-        for task in cleanup.into_iter().chain(sandboxes).chain([triggers]) {
+        for task in cleanup.into_iter().chain(sandboxes).chain(runners).chain([triggers]) {
             log_failure(task.await);
         }
         self.driver.store.close().await;

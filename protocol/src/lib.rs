@@ -55,6 +55,7 @@ pub mod process;
 pub mod pull;
 mod resources;
 pub mod reuse;
+pub mod runners;
 pub mod secret;
 pub mod snapshot;
 pub mod sources;

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::features::Egress;
 use crate::ids::PoolName;
 use crate::job::{Network, StepSpec};
+use crate::runners::RunnerPolicy;
 
 /// The key in `pools` that applies to every pool without an entry of its own.
 pub const OTHER_POOLS: &str = "*";
@@ -19,10 +20,13 @@ pub const OTHER_POOLS: &str = "*";
 pub const FORK_TENANTS: &str = "forks/";
 
 /// The operator's policy, which restricts who may use each pool and what its steps may do.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Policy {
     /// The rules by pool name, with `*` for all other pools. A pool without rules allows everything.
     pub pools: BTreeMap<String, PoolRules>,
+    /// How the jobs of repositories with runners are run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub runners: Option<RunnerPolicy>,
 }
 
 /// What a pool allows.

@@ -1,5 +1,7 @@
 //! What a sandbox has beyond an image and a size.
 
+use std::collections::BTreeMap;
+
 use longshore_pipeline::compose::Startup;
 use longshore_protocol::PoolName;
 use longshore_protocol::features::{Build, Member, Service, Shape};
@@ -27,12 +29,23 @@ pub struct Equipment {
     pub members: Vec<Member>,
     /// INVARIANT: one for each member. The main container's settings are not here, but in the sandbox's record.
     pub startups: Vec<Startup>,
+    /// Whether other sandboxes hold their memory until this one is done. It then goes first and reserves none, because
+    /// on a full fleet they would wait for each other.
+    pub is_helper: bool,
+    /// More labels for the sandbox's run. Only an [internal](Self::is_internal) sandbox has any.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
 }
 
 impl Equipment {
     /// Whether nothing is set.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
+    }
+
+    /// Whether the coordinator drives the sandbox itself. Its tenant pays for it, but can neither list nor enter it.
+    pub fn is_internal(&self) -> bool {
+        !self.labels.is_empty()
     }
 
     /// Whether a snapshot of the main container has all of the sandbox's files.

@@ -29,6 +29,22 @@ pub const METRICS: &[MetricDoc] = &[
         "Time from requesting a sandbox until it accepts commands. A `spare` container was started in advance.",
         &[("container", &["spare", "new"])],
     ),
+    gauge(
+        "longshore_runner_jobs_queued",
+        "Jobs of Actions workflows that have a label of the policy, and that no runner has taken.",
+        &[("repository", &[])],
+    ),
+    gauge(
+        "longshore_runner_oldest_wait_seconds",
+        "Longest current wait of a job for its runner, or 0.",
+        &[("repository", &[])],
+    ),
+    counter(
+        "longshore_runner_jobs_total",
+        "Jobs of Actions workflows that have ended. `lost` means that the runner died before it reported a result.",
+        &[("result", &["passed", "failed", "cancelled", "lost"])],
+    ),
+    counter("longshore_runner_warm_renewals_total", "Layers of warm directories that were saved after a job.", &[]),
     gauge("longshore_runs_open", "Runs that have not ended yet.", &[]),
     counter(
         "longshore_steps_total",

@@ -118,6 +118,7 @@ pub(crate) async fn list<const ONLY_RUNNING: bool>(
             [1, 2].iter().any(|times| record.metadata.get(&decoded(key, *times)) == Some(&decoded(value, *times)))
         };
         record.tenant == tenant
+            && !record.container.equipment.is_internal()
             && state_of(record, now).is_some_and(|state| states.contains(state))
             && pairs.iter().all(has)
             && filter.template.as_ref().is_none_or(|template| *template == record.template)

@@ -50,6 +50,7 @@ mod row_limits;
 mod row_selection;
 mod row_value;
 mod rows;
+mod runner_policy;
 mod scope;
 mod select;
 mod show;

@@ -59,6 +59,9 @@ fn read(text: &str, diagnostics: &mut Diagnostics) -> Option<Policy> {
             check(PoolRules::check_pattern(pattern.text()), pattern.span.clone());
         }
     }
+    for (checked, node) in root.get("runners").map(crate::runner_policy::checks).unwrap_or_default() {
+        check(checked, node.span.clone());
+    }
     let policy = Policy::deserialize(value);
     check(policy.as_ref().map(drop).map_err(ToString::to_string), root.head());
     policy.ok()

@@ -58,6 +58,9 @@ impl Repositories {
             .map_err(ServiceError::BadRequest)?;
         let probed = timeout(PROBE_MAX, probe(&connection, request.public)).await;
         let (overview, refs) = probed.map_err(|_| cannot("be read")("it does not answer"))??;
+        if request.runners.is_some() {
+            self.check_runners(&connection, kind).await?;
+        }
         let identity = connection.forge.as_ref().and_then(Forge::identity);
         if let Some(namesake) = namesake.filter(|it| it.identity != identity) {
             self.relocate(&namesake.id).await?;
@@ -146,6 +149,19 @@ impl Repositories {
         Ok(SignInSet { forge, redirect_uri: self.service.link("/signed-in") })
     }
 
+    /// Checks that the policy describes runners, and that the credentials may see jobs and manage runners.
+    async fn check_runners(&self, connection: &Connection, kind: ForgeKind) -> Result<(), ServiceError> {
+        let refused = cannot("have runners");
+        let forge = connection.forge.as_ref().ok_or_else(|| refused("that needs GitHub or Gitea, and a token"))?;
+        let policy = self.service.policy().await?.runners;
+        let policy = policy.ok_or_else(|| refused("the policy has no `runners`; see docs/guides/actions.md"))?;
+        if kind == ForgeKind::Gitea && policy.gitea.is_none() {
+            return Err(refused("the policy's `runners` has no `gitea`, the address of Gitea's runner program"));
+        }
+        forge.runners_named("").await.map_err(cannot("list its runners, which needs an admin's token"))?;
+        forge.open_jobs().await.map(drop).map_err(cannot("list its jobs, which needs GitHub or Gitea 1.25"))
+    }
+
     /// Builds the repository's record from the request. `before` is its current record, if it is already connected.
     fn describe(
         &self,
@@ -173,6 +189,7 @@ impl Repositories {
             added_at_ms: before.map_or_else(wall_ms, |it| it.added_at_ms),
             url: address.url(),
             public: request.public,
+            runners: request.runners,
             label: Some(record.label().to_owned()).filter(|label| *label != name),
             identity: connection.forge.as_ref().and_then(Forge::identity),
             id,
@@ -208,7 +225,7 @@ impl Repositories {
                      with the address {public_url}, and add the repository again"
                 ));
             }
-            forge.add_hook(url, secret).await.map_err(cannot("get a webhook"))?;
+            forge.add_hook(url, secret, repository.runners.is_some()).await.map_err(cannot("get a webhook"))?;
         }
         let mut changes = HookStates::put(&repository.id, &HookState::Untested, None);
         changes.extend(note_changes(Topic::Delivery, &repository.id, warning.as_deref()));

@@ -15,7 +15,7 @@ use longshore_wire::repositories::note::Topic;
 use longshore_wire::transport::DELIVERY_BYTES_MAX;
 
 use crate::Repositories;
-use crate::forges::{Delivery, ForgeDeliveries, Hint, Rerun, is_signed};
+use crate::forges::{Delivery, ForgeDeliveries, Hint, JOB_EVENT, Rerun, is_signed};
 
 /// How long a webhook delivery is remembered in order to detect replays. Replaying a push after this time starts no run
 /// either, because its commit is no longer new.
@@ -114,6 +114,12 @@ impl RepositoryHook<'_> {
             let hint = "if the Git host has sent it, add the repository again";
             self.note(Topic::Signature, &format!("a delivery with a wrong signature was refused; {hint}")).await;
             return Err(ServiceError::WrongSignature);
+        }
+        if raw.event == JOB_EVENT.as_bytes()
+            && let Some(hints) = self.repositories.job_hints.lock().get(self.repository)
+        {
+            hints.notify_one();
+            return Ok(Receipt::Accepted);
         }
         let hint = match Hint::read(&String::from_utf8_lossy(raw.event), raw.body) {
             Ok(Some(hint)) => hint,

@@ -10,10 +10,13 @@ mod identity;
 mod reruns;
 mod views;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use longshore_documents::repositories::{Refusals, RepositoryConfig};
 use longshore_service::Service;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use self::forges::Budgets;
 
@@ -25,6 +28,7 @@ pub struct Repositories {
     pub config: Option<Arc<RepositoryConfig>>,
     refusals: Refusals,
     forge_budgets: Budgets,
+    job_hints: Mutex<BTreeMap<String, Arc<Notify>>>,
     /// This lock is held while a repository's record is read, changed and saved, so that concurrent edits do not
     /// overwrite each other.
     repository_edits: tokio::sync::Mutex<()>,
@@ -39,6 +43,13 @@ impl Repositories {
             refusals: Refusals::default(),
             forge_budgets: Budgets::default(),
             repository_edits: tokio::sync::Mutex::default(),
+            job_hints: Mutex::default(),
         }
+    }
+
+    /// Is notified when the Git host says that a job of the repository with this id has changed. Such a hint is not
+    /// stored, because a new leader lists the jobs anyway.
+    pub fn job_hints(&self, repository: &str) -> Arc<Notify> {
+        Arc::clone(self.job_hints.lock().entry(repository.to_owned()).or_default())
     }
 }

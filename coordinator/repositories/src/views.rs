@@ -1,6 +1,6 @@
 //! Builds the API's description of a stored repository, and opens connections to repositories.
 
-use longshore_documents::repositories::{Notes, Overviews, StoredRepository, WaitingTriggers};
+use longshore_documents::repositories::{Notes, Overviews, RunnersViews, StoredRepository, WaitingTriggers};
 use longshore_protocol::process::wall_ms;
 use longshore_service::ServiceError;
 use longshore_service::caller::Caller;
@@ -33,14 +33,16 @@ impl Repositories {
         let mut notes = self.service.store.list::<Notes>(&prefix).await?;
         // Hide the operator's warnings (`notes`) from read-only visitors, because the warnings quote errors from git
         // and the Git host.
-        notes.retain(|note| {
-            note.is_current(now) && (caller.repositories.is_none() || caller.grant.allows(Scope::Submit))
-        });
+        let sees_problems = caller.repositories.is_none() || caller.grant.allows(Scope::Submit);
+        notes.retain(|note| note.is_current(now) && sees_problems);
+        let shows_jobs = sees_problems && repository.runners.is_some();
+        let jobs = if shows_jobs { self.service.store.get::<RunnersViews>(&repository.id).await? } else { None };
         Ok(RepositoryView {
             overview: self.service.store.get::<Overviews>(&repository.id).await?.unwrap_or_default(),
             page: self.service.link(&format!("/repositories/{}", repository.id)),
             waiting: self.service.store.page::<WaitingTriggers>(&prefix, "", WAITING_MAX).await?,
             notes,
+            jobs,
             repository,
         })
     }

@@ -109,7 +109,7 @@ impl Following {
     }
 
     /// Waits until the process ends. Also returns the end of its output.
-    pub(crate) async fn finish(mut self) -> Result<(Ended, String), SandboxError> {
+    pub async fn finish(mut self) -> Result<(Ended, String), SandboxError> {
         let mut tail = Vec::new();
         loop {
             match self.next().await? {

@@ -23,8 +23,9 @@ use tokio::time::timeout;
 
 use crate::{SandboxError, Sandboxes};
 
-/// The name of every sandbox's run.
+/// The name of the run of a client's sandbox, and of an internal one.
 const NAME: &str = "sandbox";
+const INTERNAL_NAME: &str = "runner";
 
 /// How long a sandbox may wait in the queue. Clients give up after a minute.
 const QUEUE_MS_MAX: u64 = 45_000;
@@ -66,8 +67,20 @@ impl Sandboxes {
 
     pub(crate) async fn pipeline_of(&self, launch: &Launch, priority: i32) -> Result<Pipeline, SandboxError> {
         let Container { image, files, memory_bytes, cpus, equipment } = launch.container.clone();
-        let Equipment { pool, shape, forbids_sudo, grows, pids, mut build, mut services, members, startups: _ } =
-            *equipment;
+        let is_internal = equipment.is_internal();
+        let Equipment {
+            labels,
+            pool,
+            shape,
+            forbids_sudo,
+            grows,
+            pids,
+            mut build,
+            mut services,
+            members,
+            startups: _,
+            is_helper,
+        } = *equipment;
         // A snapshot has the built image's files, and must not depend on the build's context being kept.
         let image = build.take_if(|_| files.is_some()).map_or(image, |build| build.reference(&launch.tenant));
         let mut step = self.step("sandbox", Parent::Image(image), Command::Argv(vec!["sandbox".to_owned()]));
@@ -77,8 +90,8 @@ impl Sandboxes {
         for service in &mut services {
             service.shape.sudo &= sudo;
         }
-        step.priority = priority;
-        step.queue_timeout_ms = Some(QUEUE_MS_MAX);
+        step.priority = priority + i32::from(is_helper);
+        step.queue_timeout_ms = Some(if is_internal { TIMEOUT_MS_MAX } else { QUEUE_MS_MAX });
         step.spec.resources = Resources { memory_bytes: (!grows).then_some(memory_bytes), cpus, pids };
         step.spec.features = Features {
             sandbox: Some(Box::new(sandbox)),
@@ -88,7 +101,9 @@ impl Sandboxes {
             services,
             ..Features::default()
         };
-        let pipeline = pipeline(NAME, SANDBOX_LABEL, &launch.template, vec![step]);
+        let name = if is_internal { INTERNAL_NAME } else { NAME };
+        let mut pipeline = pipeline(name, SANDBOX_LABEL, &launch.template, vec![step]);
+        pipeline.labels.extend(labels);
         check_unscoped(&pipeline).map(|()| pipeline).map_err(SandboxError::Invalid)
     }
 
@@ -171,7 +186,7 @@ impl Sandboxes {
 
     /// The open runs of all sandboxes and spares (containers that were started in advance).
     pub(crate) async fn open_runs(&self) -> Result<BTreeSet<RunId>, SandboxError> {
-        let filter = RunFilter { name: Some(NAME.to_owned()), state: Some(RunPhase::Open), ..RunFilter::default() };
+        let filter = RunFilter { state: Some(RunPhase::Open), ..RunFilter::default() };
         let runs = self.service.store.list_runs(&filter, u32::MAX).await?;
         Ok(runs.into_iter().filter(|run| run.labels.contains_key(SANDBOX_LABEL)).map(|run| run.run).collect())
     }

@@ -33,6 +33,7 @@
 //! | `commands`, `files`, `listeners` | run and follow processes; read and write files; check a port |
 //! | `builds`, `rebuilds`, `recipe`, `templates` | build templates as cached steps; resolve a template's name |
 //! | `expansion`, `build_steps`, `default_user`, `bare_image` | turn a recipe into the steps of a build |
+//! | `internal` | serves the sandboxes that the coordinator drives itself |
 //! | `upkeep` | handles timeouts, and notices sandboxes that have ended |
 //! | `launch`, `spares`, `room`, `patience` | start a sandbox's run, on demand or in advance, and find memory for it |
 //! | `call`, `links` | reach a sandbox's supervisor through its worker |
@@ -52,6 +53,7 @@ mod error;
 mod expansion;
 mod files;
 mod finish;
+mod internal;
 mod launch;
 mod lifecycle;
 mod links;
@@ -83,6 +85,7 @@ pub use self::commands::{Following, Output};
 pub use self::config::SandboxConfig;
 pub use self::error::SandboxError;
 pub use self::finish::Finish;
+pub use self::internal::InternalSandbox;
 use self::links::Links;
 pub use self::patience::Patience;
 pub use self::recipe::{Action, Instruction, Recipe};

@@ -13,7 +13,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(50);
 /// Tracks a request's deadline, and whether its client is still connected.
 #[derive(Clone)]
 pub struct Patience {
-    until: Instant,
+    until: Option<Instant>,
     left: CancellationToken,
     /// Whether the deadline also ends the wait for a pull or a build.
     is_strict: bool,
@@ -24,7 +24,12 @@ impl Patience {
     /// disconnects, and the guard then signals the disconnect.
     pub fn of_request() -> (Self, DropGuard) {
         let left = CancellationToken::new();
-        (Self { until: Instant::now() + ANSWER_WITHIN, left: left.clone(), is_strict: false }, left.drop_guard())
+        (Self { until: Some(Instant::now() + ANSWER_WITHIN), left: left.clone(), is_strict: false }, left.drop_guard())
+    }
+
+    /// Waits without a deadline, until `left` is cancelled.
+    pub fn until(left: CancellationToken) -> Self {
+        Self { until: None, left, is_strict: false }
     }
 
     /// For a client that is known to time out after a minute, unless its user has said otherwise.
@@ -50,6 +55,6 @@ impl Patience {
 
     /// Whether the deadline for responding to the client has passed.
     pub(crate) fn is_due(&self) -> bool {
-        Instant::now() >= self.until
+        self.until.is_some_and(|until| Instant::now() >= until)
     }
 }

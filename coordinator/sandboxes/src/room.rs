@@ -35,6 +35,9 @@ enum Waits {
 impl Sandboxes {
     /// The memory that the scheduler reserves for a sandbox.
     pub(crate) fn reserved_bytes(&self, container: &Container) -> u64 {
+        if container.equipment.is_helper {
+            return 0;
+        }
         let of_services = container.equipment.services.iter().filter_map(|service| service.resources.memory_bytes);
         of_services.fold(container.memory_bytes, u64::saturating_add) / u64::from(self.config.overcommit.max(1))
     }

@@ -88,7 +88,7 @@ impl Sandboxes {
         self.cancel(run).await
     }
 
-    async fn commit_in_turn(&self, sandbox: &Sandbox) -> Result<(Arc<Record>, KeptFiles), SandboxError> {
+    pub(crate) async fn commit_in_turn(&self, sandbox: &Sandbox) -> Result<(Arc<Record>, KeptFiles), SandboxError> {
         let _turn = sandbox.turn.lock().await;
         Ok((sandbox.record(), self.commit(sandbox).await?))
     }

@@ -164,7 +164,7 @@ impl Sandboxes {
     /// Finds a sandbox of `tenant`. Another tenant's sandbox is reported as unknown.
     pub async fn find_of(&self, tenant: &str, id: &str) -> Result<Arc<Sandbox>, SandboxError> {
         Some(self.find(id).await?)
-            .filter(|it| it.record().tenant == tenant)
+            .filter(|it| it.record().tenant == tenant && !it.record().container.equipment.is_internal())
             .ok_or_else(|| SandboxError::Unknown(id.to_owned()))
     }
 

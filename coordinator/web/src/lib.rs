@@ -19,6 +19,7 @@ mod forge_sign_in;
 mod graph;
 mod grid;
 mod history;
+mod job;
 mod markdown;
 mod matrix;
 mod progress;

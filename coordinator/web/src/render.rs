@@ -54,6 +54,7 @@ static TEMPLATES: LazyLock<Environment<'static>> = LazyLock::new(|| {
         "rows.html",
         "matrix.html",
         "grid.html",
+        "job.html",
         "step.html",
         "definition.html",
         "files.html",

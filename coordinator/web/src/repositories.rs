@@ -83,7 +83,7 @@ pub(crate) async fn show(
         "forge_url": forge_url(&repository),
         "badge_url": service.link(&format!("/badges/{}.svg", repository.badge)),
         "repository": repositories.view_of(&caller, repository).await?,
-        "rows": runs.runs.iter().map(Row::of).collect::<Vec<_>>(),
+        "rows": Row::all(&service, &runs.runs).await?,
         "newest": newest,
         "older": runs.next_cursor,
         "filter": filter,

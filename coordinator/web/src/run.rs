@@ -27,6 +27,7 @@ use serde_json::json;
 use crate::failures::Failures;
 use crate::graph::Graph;
 use crate::grid::Grid;
+use crate::job;
 use crate::matrix::{WithRows, by_name_in_file};
 use crate::progress::Progress;
 use crate::render::{Answer, page};
@@ -64,6 +65,9 @@ pub(crate) async fn show(
     let Some(Entry::Submitted { pipeline, .. }) = found.store.first_entry(run).await? else {
         return Err(ServiceError::NotFound("run").into());
     };
+    if [labels::RUNNER, labels::REPOSITORY].iter().all(|label| view.summary.labels.contains_key(*label)) {
+        return job::show(&service, &caller, view, &pipeline, *done).await;
+    }
     let failures = Failures::of_steps(&service, &found, &view.steps.iter().collect::<Vec<_>>()).await?;
     let summaries = Summaries::of(&service, &view.steps).await;
     let groups = by_name_in_file(&view.steps);

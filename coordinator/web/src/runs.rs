@@ -9,15 +9,18 @@ use axum::response::{IntoResponse as _, Redirect};
 use indexmap::IndexMap;
 use longshore_core::journal::Millis;
 use longshore_core::view::RunSummary;
+use longshore_http::ApiError;
 use longshore_protocol::RunId;
 use longshore_service::Service;
 use longshore_service::caller::Caller;
 use longshore_service::runs::Wanted;
 use longshore_storage::store::runs::RunPhase;
+use longshore_wire::repositories::runners::TakenJob;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use strum::VariantArray as _;
 
+use crate::job::job_of;
 use crate::render::{Answer, page};
 use crate::status::{Class, Status};
 use crate::usual::Figures;
@@ -47,11 +50,21 @@ pub(crate) struct Row<'a> {
     run: &'a RunSummary,
     status: Status,
     took_ms: Option<Millis>,
+    job: Option<TakenJob>,
 }
 
 impl<'a> Row<'a> {
     pub(crate) fn of(run: &'a RunSummary) -> Self {
-        Self { run, status: Status::of_run(run), took_ms: run.took_ms() }
+        Self { run, status: Status::of_run(run), took_ms: run.took_ms(), job: None }
+    }
+
+    /// The rows of a list, with the jobs of runners.
+    pub(crate) async fn all(service: &Service, runs: &'a [RunSummary]) -> Result<Vec<Self>, ApiError> {
+        let mut rows = Vec::new();
+        for run in runs {
+            rows.push(Self { job: job_of(service, run).await?, ..Self::of(run) });
+        }
+        Ok(rows)
     }
 }
 
@@ -86,7 +99,7 @@ pub(crate) async fn list(
     let listed =
         service.runs(&caller, Wanted { state: phase, cursor: given(&filter.cursor), ..of_pipelines() }).await?;
     let recent = service.runs(&caller, Wanted { limit: Some(RECENT), ..of_pipelines() }).await?.runs;
-    let rows: Vec<_> = listed.runs.iter().map(Row::of).collect();
+    let rows = Row::all(&service, &listed.runs).await?;
     let shown = json!({
         "filter": filter, "states": RunPhase::VARIANTS, "rows": rows, "older": listed.next_cursor, "pipelines": pipelines(&recent),
     });

@@ -68,6 +68,7 @@ pub(crate) enum RepoCommand {
 }
 
 #[derive(Args, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub(crate) struct AddArgs {
     /// The repository's clone URL
     pub(crate) url: String,
@@ -99,6 +100,24 @@ pub(crate) struct AddArgs {
     /// Add the repository as a new one, even though a different repository was connected under the same name
     #[arg(long)]
     pub(crate) reuse_name: bool,
+    /// Add all repositories of the organisation at URL
+    #[arg(long)]
+    pub(crate) all: bool,
+    #[command(flatten)]
+    pub(crate) runners: RunnerArgs,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct RunnerArgs {
+    /// Run the jobs of the repository's Actions workflows whose `runs-on` names a label of the policy
+    #[arg(long)]
+    pub(crate) runners: bool,
+    /// Give jobs the warm directories even if the repository takes pull requests from forks, which can then read them
+    #[arg(long, requires = "runners")]
+    pub(crate) warm_for_forks: bool,
+    /// Give jobs Docker even if the repository takes pull requests from forks, which are then root on your hosts
+    #[arg(long, requires = "runners")]
+    pub(crate) docker_for_forks: bool,
 }
 
 /// How `coordinator` and `up` serve repositories.

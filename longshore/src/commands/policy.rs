@@ -16,7 +16,10 @@ pub(super) async fn run(args: PolicyArgs, output: Output) -> Result<u8, Failure>
             // Parse the policy locally too, so that errors include the file's name.
             let policy = parse_policy(&file.display().to_string(), &pipeline_file::text_of(&file)?)?;
             let policy = client.set_policy(&policy).await?;
-            let text = format!("the policy has rules for {}\n", counted(policy.pools.len() as u64, "pool"));
+            let labels =
+                policy.runners.as_ref().map(|it| format!(", and {}", counted(it.labels.len() as u64, "runner label")));
+            let pools = counted(policy.pools.len() as u64, "pool");
+            let text = format!("the policy has rules for {pools}{}\n", labels.unwrap_or_default());
             (policy, text)
         }
         PolicyCommand::Show => {

@@ -16,8 +16,10 @@ pub(crate) fn pipeline(bytes: &[u8]) {
     let sent: Pipeline = serde_json::from_slice(&serde_json::to_vec(&pipeline).unwrap()).unwrap();
     validate(&sent).unwrap();
     drop((to_text(&sent), to_dot(&sent)));
-    let strict =
-        Policy { pools: [("*".to_owned(), PoolRules { images: Some(Vec::new()), ..PoolRules::default() })].into() };
+    let strict = Policy {
+        pools: [("*".to_owned(), PoolRules { images: Some(Vec::new()), ..PoolRules::default() })].into(),
+        runners: None,
+    };
     drop(format!("{:#}", locate("pipeline.yaml", &text, &breaches(&strict, "tenant", &sent))));
 }
 

@@ -68,6 +68,10 @@ pub async fn runs_are_found_by_name_state_and_label(database: &impl TestDatabase
         let found: Vec<RunId> = store.list_runs(&filter, 10).await.unwrap().iter().map(|run| run.run).collect();
         assert_eq!(found, expected, "{filter:?}");
     }
+    for (key, count) in [("branch", 1), ("bran", 2)] {
+        let found = store.list_runs(&RunFilter { without: Some(key), ..RunFilter::default() }, 10).await.unwrap();
+        assert!(found.len() == count && found.iter().any(|run| run.run == plain), "{key}");
+    }
     let id = special.to_string();
     for (part, finds) in
         [("äCHT", true), ("A=", true), (&id[24..], true), ("branch", false), ("n_cht", false), ("%", false)]

@@ -4,10 +4,11 @@
 //! * [`trigger`]: one event, from its queue to the runs that it has started;
 //! * [`secret_rule`]: which runs get a secret; [`scope`]: which runs have isolated caches;
 //! * [`status`]: the outbox of commit statuses;
-//! * [`note`]: problems that are shown to the operator.
+//! * [`note`]: problems that are shown to the operator; [`jobs`]: the jobs of its runners.
 //!
 //! The id of every document that belongs to a repository starts with the repository's id.
 
+mod jobs;
 mod note;
 mod record;
 pub mod scope;
@@ -18,6 +19,7 @@ mod trigger;
 
 use std::path::PathBuf;
 
+pub use self::jobs::{RunnersViews, TakenJobs};
 pub use self::note::{NoteKey, Notes, Refusals, note_changes};
 pub use self::record::{
     Credentials, HookState, HookStates, Overviews, POLL_BESIDE_WEBHOOK_MS, POLL_MS, RemovedRepositories,

@@ -23,11 +23,15 @@ use super::text::cut;
 const REDIRECTS_MAX: usize = 3;
 
 /// The number of responses that are cached for conditional requests. This is enough for all pages of one paginated
-/// list.
-const KEPT_MAX: usize = 128;
+/// list, and for the jobs of hundreds of open runs.
+const KEPT_MAX: usize = 1024;
 
 /// What GitHub's secondary rate limit charges for a request that changes something. Any other costs one point.
 const WRITE_POINTS: u32 = 5;
+
+/// The maximum number of pages that are read from a list. A page has 100 entries on GitHub. On Gitea the size is
+/// configurable, and usually 50.
+const PAGES_MAX: u32 = 100;
 
 /// The request timeout. GitHub itself gives up after 10 s.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
@@ -121,6 +125,27 @@ impl Client {
             return Ok(value);
         }
         Err(ForgeError::NotFound)
+    }
+
+    /// Reads all pages of a list, by conditional requests. `path` ends with `?` or `&`.
+    pub(super) async fn pages<P: Reusable + Into<Vec<T>>, T>(
+        &self,
+        path: &str,
+        token: &SecretValue,
+    ) -> Result<Vec<T>, ForgeError> {
+        let first = format!("{path}{}=100", self.dialect.page_size_parameter);
+        let mut full_page = self.dialect.full_page_min;
+        let mut all = Vec::new();
+        for page in 1..=PAGES_MAX {
+            let entries: Vec<T> = self.get_conditionally::<P>(&format!("{first}&page={page}"), token).await?.into();
+            let count = entries.len();
+            all.extend(entries);
+            if count < full_page {
+                break;
+            }
+            full_page = count;
+        }
+        Ok(all)
     }
 
     pub(super) async fn send<T: DeserializeOwned>(&self, request: RequestBuilder) -> Result<T, ForgeError> {

@@ -11,16 +11,14 @@ use reqwest::Method;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use super::actions::{Job, Registration, WorkflowRun};
 use super::budget::Poller;
 use super::client::{Client, Reusable};
 use super::error::ForgeError;
 use super::location::{Expected, LastAbout, Location};
+use super::organisation::{self, Listed};
 use super::pull_request::PullRequest;
 use crate::git::Address;
-
-/// The maximum number of pages that are read from a list. A page has 100 entries on GitHub. On Gitea the size is
-/// configurable, and usually 50.
-const PAGES_MAX: u32 = 100;
 
 pub(super) type Answer<'a, T> = BoxFuture<'a, Result<T, ForgeError>>;
 
@@ -60,9 +58,31 @@ pub(super) trait Host: Send + Sync {
     /// Fails if the credentials do not allow [`report`](Self::report). It leaves no trace in the repository.
     fn check_reporting<'a>(&'a self, forge: &'a Forge) -> Answer<'a, ()>;
 
-    /// Creates an active webhook that delivers the events which [`Hint`](crate::forges::delivery::Hint) reads, as
-    /// signed JSON. Each call creates another webhook, so the caller first removes the webhooks with this URL.
-    fn create_hook<'a>(&'a self, forge: &'a Forge, url: &'a str, secret: &'a SecretValue) -> Answer<'a, ()>;
+    /// Lists at least the jobs that are queued or running.
+    fn open_jobs<'a>(&'a self, forge: &'a Forge) -> Answer<'a, Vec<Job>>;
+
+    /// Registers an ephemeral runner for this repository alone.
+    fn register_runner<'a>(&'a self, forge: &'a Forge, name: &'a str, labels: &'a [String])
+    -> Answer<'a, Registration>;
+
+    /// Returns whether a run that looks like a push to `branch` really is one.
+    fn confirms_branch<'a>(&'a self, forge: &'a Forge, run: &'a WorkflowRun, branch: &'a str) -> Answer<'a, bool>;
+
+    /// Lists the repositories of the organisation `owner`, which need not have the one of `forge`.
+    fn repositories_of<'a>(&'a self, forge: &'a Forge, owner: &'a str) -> Answer<'a, Vec<Listed>> {
+        Box::pin(organisation::list(forge, owner))
+    }
+
+    /// Creates an active webhook that delivers the events which [`Hint`](crate::forges::delivery::Hint) reads, and
+    /// those in `also`, as signed JSON. Each call creates another webhook, so the caller first removes the webhooks
+    /// with this URL.
+    fn create_hook<'a>(
+        &'a self,
+        forge: &'a Forge,
+        url: &'a str,
+        secret: &'a SecretValue,
+        also: &'a [&str],
+    ) -> Answer<'a, ()>;
 
     /// Configures the Git host to send a webhook to `url` when somebody clicks a Re-run button. On a host with such
     /// buttons, the existing webhook must be enabled and must point to `public_url` or `url`. Otherwise this changes
@@ -128,20 +148,13 @@ impl Forge {
 
     /// Reads all pages of a list, by conditional requests. `path` ends with `?` or `&`.
     pub(super) async fn list<T: Reusable>(&self, path: &str) -> Result<Vec<T>, ForgeError> {
-        let first = format!("{}{path}{}=100", self.location().path(), self.client.dialect.page_size_parameter);
-        let mut full_page = self.client.dialect.full_page_min;
-        let mut all = Vec::new();
-        for page in 1..=PAGES_MAX {
-            let answer = self.client.get_conditionally(&format!("{first}&page={page}"), &self.token().await?).await;
-            let entries: Vec<T> = self.noting_refusal(answer)?;
-            let count = entries.len();
-            all.extend(entries);
-            if count < full_page {
-                break;
-            }
-            full_page = count;
-        }
-        Ok(all)
+        self.list_in::<Vec<T>, T>(path).await
+    }
+
+    /// Like [`list`](Self::list), for pages of the type `P`.
+    pub(super) async fn list_in<P: Reusable + Into<Vec<T>>, T>(&self, path: &str) -> Result<Vec<T>, ForgeError> {
+        let path = self.location().path() + path;
+        self.noting_refusal(self.client.pages::<P, T>(&path, &self.token().await?).await)
     }
 
     fn noting_refusal<T>(&self, answer: Result<T, ForgeError>) -> Result<T, ForgeError> {

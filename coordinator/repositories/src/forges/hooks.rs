@@ -9,6 +9,9 @@ use serde_json::{Value, json};
 use super::error::ForgeError;
 use super::forge::Forge;
 
+/// The event that says that a job of a workflow has changed.
+pub(crate) const JOB_EVENT: &str = "workflow_job";
+
 #[derive(Clone, Deserialize)]
 struct Hook {
     id: u64,
@@ -22,9 +25,9 @@ pub(super) struct HookConfig {
 
 impl Forge {
     /// Adds a webhook to the repository, replacing any webhook with the same URL.
-    pub(crate) async fn add_hook(&self, url: &str, secret: &SecretValue) -> Result<(), ForgeError> {
+    pub(crate) async fn add_hook(&self, url: &str, secret: &SecretValue, has_runners: bool) -> Result<(), ForgeError> {
         self.remove_hook(url).await?;
-        self.host.create_hook(self, url, secret).await
+        self.host.create_hook(self, url, secret, if has_runners { &[JOB_EVENT] } else { &[] }).await
     }
 
     /// Removes the repository's webhooks with this address, even if the repository has just been renamed.

@@ -28,6 +28,8 @@ pub struct About {
     /// The branch that a clone checks out.
     pub default_branch: String,
     private: bool,
+    allow_forking: Option<bool>,
+    has_pull_requests: Option<bool>,
     #[serde(default)]
     owner: Owner,
     /// The permissions of the account that sent the request.
@@ -120,6 +122,11 @@ impl Expected {
 }
 
 impl About {
+    /// Whether somebody who may only read the repository could open a pull request. Gitea cannot forbid forks.
+    pub fn takes_forks(&self) -> bool {
+        self.has_pull_requests != Some(false) && !(self.private && self.allow_forking == Some(false))
+    }
+
     /// Whether the repository or its owner is hidden from anonymous visitors.
     pub fn is_private(&self) -> bool {
         self.private || self.owner.visibility.as_ref().is_some_and(|it| it != "public")

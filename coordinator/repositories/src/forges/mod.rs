@@ -8,12 +8,13 @@
 //! | [`hosts`] | lists the supported hosts, and chooses between [`gitea`] and [`github`] |
 //! | [`forge`], [`dialect`] | define what each host must implement |
 //! | [`connection`] | gives git the repository's address and credentials |
-//! | [`pulls`], [`statuses`], [`hooks`] | make the API calls that all hosts share |
+//! | [`pulls`], [`statuses`], [`hooks`], [`actions`], [`organisation`] | make the API calls that all hosts share |
 //! | [`identity`], [`location`] | find a repository by its id, even after a rename |
 //! | [`delivery`], [`pull_request`] | parse webhook deliveries and pull requests |
 //! | [`sign_in`] | lets people sign in with their account at a host |
 //! | [`client`], [`budget`], [`error`] | send requests within the rate limits, and classify failures |
 
+mod actions;
 mod budget;
 mod client;
 mod connection;
@@ -27,12 +28,14 @@ mod hooks;
 mod hosts;
 mod identity;
 mod location;
+mod organisation;
 mod pull_request;
 mod pulls;
 mod sign_in;
 mod statuses;
 mod text;
 
+pub use self::actions::{Job, Registration, RunnerDownload, WorkflowRun};
 pub(crate) use self::budget::Budgets;
 pub use self::connection::Connection;
 pub(crate) use self::delivery::is_signed;
@@ -40,8 +43,10 @@ pub use self::delivery::{Delivery, ForgeDeliveries, Hint};
 pub use self::error::ForgeError;
 pub use self::forge::Forge;
 pub(crate) use self::github::{Rerun, RerunTarget};
+pub(crate) use self::hooks::JOB_EVENT;
 pub(crate) use self::hosts::detect_kind;
 pub use self::location::About;
 pub(crate) use self::location::Expected;
+pub use self::organisation::repositories_of;
 pub use self::pull_request::{End, PullRequest};
 pub use self::sign_in::{SignInApp, SignInApps};

@@ -13,7 +13,7 @@ use longshore_storage::blobs::Blobs;
 use longshore_storage::store::runs::RunFilter;
 use longshore_storage::store::{Store, StoreError};
 use longshore_wire::reports::{FlakyTest, RepositoryTests, SlowTest};
-use longshore_wire::repositories::labels::{BRANCH, COMMIT, FILE, REPEATS, REPOSITORY};
+use longshore_wire::repositories::labels::{BRANCH, COMMIT, FILE, REPEATS, REPOSITORY, RUNNER};
 use longshore_wire::repositories::{Overview, Repository};
 
 use super::{Lists, TestKey, key};
@@ -42,7 +42,8 @@ pub async fn repository_tests(
 ) -> Result<RepositoryTests, StoreError> {
     let Overview { default_branch, .. } = store.get::<Overviews>(&repository.id).await?.unwrap_or_default();
     let labelled = RunFilter::labelled([(REPOSITORY, repository.label())]);
-    let runs = store.list_runs(&RunFilter { tenant: Some(repository.tenant.clone()), ..labelled }, RUNS).await?;
+    let filter = RunFilter { tenant: Some(repository.tenant.clone()), without: Some(RUNNER), ..labelled };
+    let runs = store.list_runs(&filter, RUNS).await?;
     let mut all = Vec::new();
     let mut looked_at = 0;
     let mut steps = 0;

@@ -71,7 +71,8 @@ impl Service {
             _ if caller.repositories.is_some() => return Ok(RunList::default()),
             _ => caller.only().map(str::to_owned),
         };
-        let filter = RunFilter { tenant, name, search, state, labels: label.into_iter().chain(also).collect(), before };
+        let labels = label.into_iter().chain(also).collect();
+        let filter = RunFilter { tenant, name, search, state, labels, without: None, before };
         let (mut runs, last) = page(limit, |limit| self.list_runs(&filter, limit), Cursor::at).await?;
         runs.retain(|run| caller.sees_run(run));
         let next = last.map(|last| last.run);

@@ -79,6 +79,14 @@ pub enum Kind {
     SignInApp,
     /// The branches and tags that a secret is limited to.
     SecretRule,
+    /// A runner for a Git host's jobs, until its sandbox and its registration are gone.
+    Runner,
+    /// A snapshot that runners start from.
+    RunnerLayer,
+    /// A repository's queued jobs, and why they wait.
+    RunnersView,
+    /// The job that a runner has taken.
+    TakenJob,
 }
 
 impl Kind {

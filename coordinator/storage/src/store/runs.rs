@@ -22,6 +22,8 @@ pub struct RunFilter {
     pub state: Option<RunPhase>,
     /// Only runs with all of these labels, each `key=value`.
     pub labels: Vec<String>,
+    /// Only runs that have no label with this key, which has neither `%` nor `_`.
+    pub without: Option<&'static str>,
     /// Only runs that are older than this cursor.
     pub before: Option<Cursor>,
 }
@@ -37,7 +39,7 @@ impl RunFilter {
 
     /// Applies the filter in memory, as [`Store::list_runs`](super::Store::list_runs) does in the database.
     pub(crate) fn matches(&self, run: &RunSummary) -> bool {
-        let Self { tenant, name, search, state, labels, before } = self;
+        let Self { tenant, name, search, state, labels, without, before } = self;
         let has = |part: String| {
             let labels = Self::SEARCHED_LABELS.iter().filter_map(|key| run.labels.get(*key));
             labels.chain([&run.name, &run.run.to_string()]).any(|text| text.to_ascii_lowercase().contains(&part))
@@ -47,6 +49,7 @@ impl RunFilter {
             && search.as_deref().map(str::to_ascii_lowercase).is_none_or(has)
             && state.is_none_or(|state| state == RunPhase::of(run))
             && labels.iter().all(|label| run.label_texts().any(|text| text == *label))
+            && without.is_none_or(|key| !run.labels.contains_key(key))
             && before.is_none_or(|before| Cursor::at(run) < before)
     }
 }

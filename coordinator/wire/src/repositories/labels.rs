@@ -11,6 +11,8 @@ use super::{ForgeKind, Repository, id_of};
 
 /// The [label](Repository::label) of the run's repository: the name under which the repository was first connected.
 pub const REPOSITORY: &str = "longshore.repository";
+/// For the run of a runner: the label of the policy that it serves.
+pub const RUNNER: &str = "longshore.runner";
 /// The name of the run's pipeline file in `.longshore/`.
 pub const FILE: &str = "longshore.file";
 /// The name of the run's commit status, if the Git host supports statuses.

@@ -3,6 +3,7 @@
 pub mod labels;
 pub mod note;
 pub mod requests;
+pub mod runners;
 pub mod secret_rule;
 pub mod trigger;
 
@@ -46,6 +47,9 @@ pub struct Repository {
     pub badge: String,
     /// When the repository was added, in milliseconds since the Unix epoch.
     pub added_at_ms: Millis,
+    /// Set if the fleet runs the jobs of the repository's Actions workflows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub runners: Option<runners::RunnerSettings>,
 }
 
 /// Identifies a repository on its Git host, regardless of its name.

@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::note::Note;
+use super::runners::{RunnerSettings, RunnersView};
 use super::trigger::Trigger;
 use super::{Access, ForgeKind, Overview, Repository};
 
@@ -36,6 +37,9 @@ pub struct RepositoryRequest {
     /// inherits nothing from the old one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reuse_name: bool,
+    /// If set, the fleet runs the jobs of the repository's Actions workflows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub runners: Option<RunnerSettings>,
 }
 
 /// A repository's settings and current state.
@@ -52,6 +56,9 @@ pub struct RepositoryView {
     pub notes: Vec<Note>,
     /// The events that wait for an approval, at most 100.
     pub waiting: Vec<Trigger>,
+    /// The jobs of Actions workflows. Shown to the same callers as `notes`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub jobs: Option<RunnersView>,
 }
 
 /// The response to `GET /v1/repositories`.

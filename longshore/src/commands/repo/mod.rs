@@ -8,7 +8,9 @@ use std::time::Duration;
 use longshore_client::Client;
 use longshore_protocol::RunId;
 use longshore_protocol::secret::SecretValue;
+use longshore_repositories::forges::repositories_of;
 use longshore_wire::repositories::requests::{RepositoryRequest, RepositoryView, SignInRequest, StartRequest};
+use longshore_wire::repositories::runners::RunnerSettings;
 use longshore_wire::repositories::trigger::{Started, Trigger, TriggerState};
 use longshore_wire::repositories::{Access, ForgeKind, Repository};
 use serde_json::json;
@@ -33,6 +35,7 @@ const QUIET_LOOKS: u32 = 50;
 pub(super) async fn run(args: RepoArgs, output: Output) -> Result<u8, Failure> {
     let client = runs::fleet(&args.remote)?;
     let (text, lines) = match args.command {
+        RepoCommand::Add(args) if args.all => return add_all(&client, request(args)?, output).await,
         RepoCommand::Add(args) => {
             let view = client.add_repository(&request(args)?).await?;
             (text::added(&view), json::line("repository", &view))
@@ -80,6 +83,38 @@ pub(super) async fn run(args: RepoArgs, output: Output) -> Result<u8, Failure> {
     Ok(0)
 }
 
+/// Adds the repositories of an organisation. One that is refused does not stop the others, and one that is connected
+/// keeps its settings.
+async fn add_all(client: &Client, request: RepositoryRequest, output: Output) -> Result<u8, Failure> {
+    let urls = Box::pin(repositories_of(&request.url, request.forge, request.access.clone())).await;
+    let urls =
+        urls.map_err(|reason| Failure::input(format!("cannot list the organisation: {}", printable(&reason))))?;
+    if urls.is_empty() {
+        return Err(Failure::input("the token sees no repository of the organisation"));
+    }
+    let connected = client.repositories().await?;
+    let plain = |url: &str| url.trim_end_matches(".git").to_lowercase();
+    let mut has_failed = false;
+    for url in urls {
+        let mut own = RepositoryRequest { url: url.clone(), ..request.clone() };
+        if let Some(known) = connected.iter().map(|view| &view.repository).find(|it| plain(&it.url) == plain(&url)) {
+            own.public = known.public;
+            own.no_webhook = known.webhook.is_none();
+            own.poll_ms = Some(known.poll_ms);
+            own.runners = known.runners.or(own.runners);
+        }
+        match client.add_repository(&own).await {
+            Ok(view) if output == Output::Json => screen::print(json::line("repository", &view).as_bytes())?,
+            Ok(view) => screen::print(format!("{} is connected\n", view.repository.name).as_bytes())?,
+            Err(error) => {
+                has_failed = true;
+                screen::note(&printable(&format!("longshore: {url}: {error}")));
+            }
+        }
+    }
+    Ok(has_failed.into())
+}
+
 /// Finds a repository by its id, its address, or the last path segments of its current name, or else of a former name.
 pub(super) async fn find(client: &Client, typed: &str) -> Result<RepositoryView, Failure> {
     let typed = absolute(typed);
@@ -111,7 +146,12 @@ pub(super) async fn find(client: &Client, typed: &str) -> Result<RepositoryView,
 }
 
 fn request(args: AddArgs) -> Result<RepositoryRequest, Failure> {
-    let AddArgs { url, forge_token, app_id, app_key, forge, tenant, public, poll, no_webhook, reuse_name } = args;
+    let AddArgs {
+        url, forge_token, app_id, app_key, forge, tenant, public, poll, no_webhook, reuse_name, runners, ..
+    } = args;
+    let settings =
+        RunnerSettings { docker_for_forks: runners.docker_for_forks, warm_for_forks: runners.warm_for_forks };
+    let runners = runners.runners.then_some(settings);
     let token = forge_token.map(|token| token.trim().to_owned()).filter(|token| !token.is_empty());
     let access = match (app_id.zip(app_key), token) {
         (Some((id, file)), _) => Access::App { id, key: SecretValue(pipeline_file::text_of(&file)?) },
@@ -123,7 +163,17 @@ fn request(args: AddArgs) -> Result<RepositoryRequest, Failure> {
         }
         (None, None) => Access::None,
     };
-    Ok(RepositoryRequest { url: absolute(&url), forge, access, tenant, public, no_webhook, poll_ms: poll, reuse_name })
+    Ok(RepositoryRequest {
+        url: absolute(&url),
+        forge,
+        access,
+        tenant,
+        public,
+        no_webhook,
+        poll_ms: poll,
+        reuse_name,
+        runners,
+    })
 }
 
 /// Makes a local path absolute, because the coordinator does not know this process's working directory.

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use longshore_pipeline::duration_text;
 use longshore_wire::repositories::requests::RepositoryView;
+use longshore_wire::repositories::runners::{QueuedJob, RunnerSettings, RunnersView};
 use longshore_wire::repositories::trigger::{Started, Trigger, TriggerState};
 use longshore_wire::repositories::{ForgeKind, PIPELINES_DIR, Repository};
 
@@ -15,9 +16,10 @@ pub(super) fn added(view: &RepositoryView) -> String {
     let Repository { name, tenant, forge, .. } = &view.repository;
     let statuses =
         if *forge == ForgeKind::Git { "; without a Git host and its token, commits get no status" } else { "" };
+    let runners = view.repository.runners.map_or("", |_| "the fleet also runs the jobs of its Actions workflows\n");
     format!(
         "{name} is connected to tenant {tenant}\nits pushes are seen by {}{statuses}\n\
-         from now on, they start the files in {PIPELINES_DIR}/ that have `on: push`\n{}\n",
+         from now on, they start the files in {PIPELINES_DIR}/ that have `on: push`\n{runners}{}\n",
         way(&view.repository),
         view.page
     )
@@ -46,7 +48,7 @@ pub(super) fn list(all: &[RepositoryView]) -> String {
 }
 
 pub(super) fn whole(view: &RepositoryView, events: &[Trigger]) -> String {
-    let RepositoryView { repository, overview, page, notes, waiting } = view;
+    let RepositoryView { repository, overview, page, notes, waiting, jobs } = view;
     let mut text = format!("{}  tenant {}, seen by {}\n{page}\n", repository.name, repository.tenant, way(repository));
     if !repository.former_names.is_empty() {
         let _ = writeln!(text, "formerly {}", repository.former_names.join(", "));
@@ -60,6 +62,7 @@ pub(super) fn whole(view: &RepositoryView, events: &[Trigger]) -> String {
         let _ = write!(text, "\n{} by {} waits: longshore repo approve {name} {commit}", subject(event), event.author);
     }
     text.push_str(if notes.is_empty() && waiting.is_empty() { "" } else { "\n" });
+    text.extend(repository.runners.zip(jobs.as_ref()).map(|(settings, jobs)| runners(settings, jobs)));
     for pipeline in &overview.pipelines {
         let timers =
             pipeline.timers.iter().filter_map(|timer| Some(format!("next at {}", local_time(timer.due_at_ms?))));
@@ -76,6 +79,26 @@ pub(super) fn whole(view: &RepositoryView, events: &[Trigger]) -> String {
             table.row(cells.map(|cell| printable(&cell)));
         }
         text = format!("{text}\n{}", table.render());
+    }
+    text
+}
+
+fn runners(settings: RunnerSettings, jobs: &RunnersView) -> String {
+    let mut text = format!("\nActions: {} running, {} queued\n", counted(jobs.busy as u64, "job"), jobs.queued.len());
+    let rights =
+        [(settings.warm_for_forks, "warm directories", "warm"), (settings.docker_for_forks, "Docker", "docker")];
+    for (_, what, flag) in rights.iter().filter(|(is_given, ..)| jobs.takes_forks && !is_given) {
+        let _ = writeln!(text, "  forks can open pull requests, so jobs get no {what} without --{flag}-for-forks");
+    }
+    text.extend(jobs.problem.iter().map(|problem| format!("✗ the jobs cannot be listed: {problem}\n")));
+    for QueuedJob { job, reason } in &jobs.queued {
+        let _ = writeln!(
+            text,
+            "  {} waits since {}: {}",
+            printable(&job.name),
+            local_time(job.queued_at_ms),
+            printable(reason)
+        );
     }
     text
 }

@@ -329,6 +329,7 @@ impl Tables {
                 && filter.search.as_ref().is_none_or(|part| has_part(run, part))
                 && filter.state.is_none_or(|state| RunPhase::of(run) == state)
                 && filter.labels.iter().all(|label| run.label_texts().any(|text| text == *label))
+                && filter.without.is_none_or(|key| !run.labels.contains_key(key))
                 && filter.before.is_none_or(|before| Cursor::at(run) < before)
         };
         let mut runs: Vec<RunSummary> = self.runs.values().map(|row| &row.summary).filter(matches).cloned().collect();

@@ -1,5 +1,6 @@
 //! Gitea, and its fork Forgejo. [`rights`] finds out who may push.
 
+mod actions;
 mod rights;
 
 use std::time::Duration;
@@ -11,6 +12,7 @@ use reqwest::Method;
 use serde::de::IgnoredAny;
 use serde_json::json;
 
+use super::actions::{Job, Page, Registration, WorkflowRun};
 use super::dialect::Dialect;
 use super::error::ForgeError;
 use super::forge::{Answer, Forge, Host};
@@ -70,8 +72,36 @@ impl Host for Gitea {
         })
     }
 
-    fn create_hook<'a>(&'a self, forge: &'a Forge, url: &'a str, secret: &'a SecretValue) -> Answer<'a, ()> {
+    fn open_jobs<'a>(&'a self, forge: &'a Forge) -> Answer<'a, Vec<Job>> {
+        Box::pin(forge.list_in::<Page<_>, _>("/actions/jobs?status=queued&status=in_progress&"))
+    }
+
+    fn register_runner<'a>(
+        &'a self,
+        forge: &'a Forge,
+        name: &'a str,
+        labels: &'a [String],
+    ) -> Answer<'a, Registration> {
+        Box::pin(actions::register(forge, name, labels))
+    }
+
+    fn confirms_branch<'a>(&'a self, forge: &'a Forge, run: &'a WorkflowRun, _: &'a str) -> Answer<'a, bool> {
+        Box::pin(async move {
+            // A scheduled run shows the event of the push that set up its schedule. Only this filter tells them apart.
+            let path = format!("/actions/runs?event=push&head_sha={}&", percent_encoded(&run.head_sha));
+            Ok(forge.list_in::<Page<_>, WorkflowRun>(&path).await?.iter().any(|it| it.id == run.id))
+        })
+    }
+
+    fn create_hook<'a>(
+        &'a self,
+        forge: &'a Forge,
+        url: &'a str,
+        secret: &'a SecretValue,
+        also: &'a [&str],
+    ) -> Answer<'a, ()> {
         let events = ["push", "delete", "pull_request_only", "pull_request", "pull_request_sync"];
+        let events = [&events, also].concat();
         let body = json!({ "type": "gitea", "active": true, "events": events, "config": hook_config(url, secret) });
         Box::pin(async move { forge.call::<IgnoredAny>(Method::POST, "/hooks", Some(body)).await.map(drop) })
     }

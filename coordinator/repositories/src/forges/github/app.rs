@@ -19,10 +19,12 @@ use tokio_rustls::rustls::pki_types::PrivateKeyDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::sign::Signer;
 
+use crate::forges::actions::Page;
 use crate::forges::client::Client;
 use crate::forges::error::ForgeError;
 use crate::forges::forge::Forge;
 use crate::forges::hooks::{HookConfig, hook_config};
+use crate::forges::organisation::Listed;
 
 /// How long an installation token is reused. Such a token expires after an hour, so a fetch that starts at the
 /// last moment still has time to authenticate.
@@ -75,6 +77,12 @@ impl App {
         let token = issued.ok_or_else(|| ForgeError::Denied("the App is not installed there".to_owned()))?;
         *self.token.lock() = Some((token.clone(), since));
         Ok(token)
+    }
+
+    /// The repositories for which an organisation has installed the App.
+    pub(super) async fn repositories_of(&self, client: &Client, owner: &str) -> Result<Vec<Listed>, ForgeError> {
+        let token = self.issue(client, &format!("/orgs/{owner}"), &json!({})).await?.ok_or(ForgeError::NotFound)?;
+        client.pages::<Page<_>, _>("/installation/repositories?", &token).await
     }
 
     /// Requests an installation token. Returns `None` if the App is not installed at `path`, or if the installation

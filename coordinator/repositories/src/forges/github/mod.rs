@@ -2,6 +2,7 @@
 //!
 //! With an access token we set commit statuses. As an [`app`] we make [`checks`], which people can [`rerun`].
 
+mod actions;
 mod app;
 mod checks;
 mod rerun;
@@ -18,10 +19,12 @@ use serde_json::json;
 
 use self::app::App;
 pub(crate) use self::rerun::{Rerun, RerunTarget};
+use super::actions::{Job, Registration, WorkflowRun};
 use super::dialect::Dialect;
 use super::error::ForgeError;
 use super::forge::{Answer, Forge, Host};
 use super::hooks::hook_config;
+use super::organisation::{self, Listed};
 use super::pull_request::PullRequest;
 
 pub(super) static DIALECT: Dialect = Dialect {
@@ -113,8 +116,39 @@ impl Host for GitHub {
         })
     }
 
-    fn create_hook<'a>(&'a self, forge: &'a Forge, url: &'a str, secret: &'a SecretValue) -> Answer<'a, ()> {
+    fn open_jobs<'a>(&'a self, forge: &'a Forge) -> Answer<'a, Vec<Job>> {
+        Box::pin(actions::open_jobs(forge))
+    }
+
+    fn register_runner<'a>(
+        &'a self,
+        forge: &'a Forge,
+        name: &'a str,
+        labels: &'a [String],
+    ) -> Answer<'a, Registration> {
+        Box::pin(actions::register(forge, name, labels))
+    }
+
+    fn confirms_branch<'a>(&'a self, forge: &'a Forge, run: &'a WorkflowRun, branch: &'a str) -> Answer<'a, bool> {
+        Box::pin(actions::confirms_branch(forge, run, branch))
+    }
+
+    fn repositories_of<'a>(&'a self, forge: &'a Forge, owner: &'a str) -> Answer<'a, Vec<Listed>> {
+        match self {
+            Self::Token(_) => Box::pin(organisation::list(forge, owner)),
+            Self::App(app) => Box::pin(app.repositories_of(&forge.client, owner)),
+        }
+    }
+
+    fn create_hook<'a>(
+        &'a self,
+        forge: &'a Forge,
+        url: &'a str,
+        secret: &'a SecretValue,
+        also: &'a [&str],
+    ) -> Answer<'a, ()> {
         let create = move |events: &[&str]| {
+            let events = [events, also].concat();
             let body = json!({ "name": "web", "active": true, "events": events, "config": hook_config(url, secret) });
             forge.call::<IgnoredAny>(Method::POST, "/hooks", Some(body))
         };

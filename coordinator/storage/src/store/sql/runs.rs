@@ -15,7 +15,7 @@ impl SqlStore {
     /// Lists runs, newest first. If the filter has no name, state or label, this query also works on files of older
     /// formats, which are never migrated.
     pub(super) async fn list_runs(&self, filter: &RunFilter, limit: u32) -> Result<Vec<RunSummary>, StoreError> {
-        let RunFilter { tenant, name, search, state, labels, before } = filter;
+        let RunFilter { tenant, name, search, state, labels, without, before } = filter;
         if [tenant, name, search].into_iter().flatten().chain(labels).any(|text| text.contains('\0')) {
             return Ok(Vec::new()); // Postgres rejects text that contains a NUL
         }
@@ -45,6 +45,10 @@ impl SqlStore {
         }
         for label in labels {
             query.push(" AND run IN (SELECT run FROM labels WHERE label = ").push_bind(label.clone()).push(")");
+        }
+        if let Some(key) = without {
+            query.push(" AND NOT EXISTS (SELECT 1 FROM labels WHERE labels.run = runs.run AND label LIKE ");
+            query.push_bind(format!("{key}=%")).push(")");
         }
         if let Some(before) = before {
             query.push(" AND (submitted_at_ms, run) < (").push_bind(sql(before.submitted_at_ms));

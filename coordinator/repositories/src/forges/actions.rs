@@ -1,0 +1,175 @@
+//! The jobs and runners of GitHub Actions and Gitea Actions.
+
+use jiff::Timestamp;
+use longshore_protocol::secret::SecretValue;
+use reqwest::Method;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+
+use super::error::ForgeError;
+use super::forge::Forge;
+
+/// A job of a workflow's run.
+#[derive(Clone, Debug, Deserialize)]
+pub struct Job {
+    /// The Git host's id of the job.
+    pub id: u64,
+    /// The id of the job's [`WorkflowRun`].
+    pub run_id: u64,
+    /// The job's name, with its matrix values.
+    pub name: String,
+    /// The page with the job's log.
+    pub html_url: Option<String>,
+    labels: Option<Vec<String>>,
+    status: String,
+    /// How the job has ended, such as `success`.
+    pub conclusion: Option<String>,
+    /// The runner that has taken the job.
+    pub runner_id: Option<u64>,
+    /// When a runner took the job.
+    pub started_at: Option<Timestamp>,
+}
+
+/// One run of a workflow.
+#[derive(Clone, Debug, Deserialize)]
+pub struct WorkflowRun {
+    /// The Git host's id of the run.
+    pub id: u64,
+    /// What started the run, such as `push`.
+    pub event: String,
+    /// The title of the commit or pull request.
+    pub display_title: String,
+    path: String,
+    head_branch: Option<String>,
+    pub(super) head_sha: String,
+}
+
+/// A runner for one job. Its credentials cannot register another.
+pub struct Registration {
+    /// The Git host's id of the runner.
+    pub id: u64,
+    /// What the host's runner program needs in order to connect.
+    pub config: SecretValue,
+}
+
+/// A build of the runner program that a Git host offers.
+#[derive(Clone, Deserialize)]
+pub struct RunnerDownload {
+    pub(super) os: String,
+    pub(super) architecture: String,
+    /// The address of the archive, which names its version.
+    pub download_url: String,
+    /// The bearer token that an Enterprise Server wants for the download.
+    pub temp_download_token: Option<SecretValue>,
+    /// The archive's SHA-256, in hex.
+    pub sha256_checksum: Option<String>,
+}
+
+/// A page of a list that is wrapped in an object.
+#[derive(Clone, Deserialize)]
+pub(super) struct Page<T> {
+    #[serde(alias = "jobs", alias = "workflow_runs", alias = "runners", alias = "repositories")]
+    entries: Vec<T>,
+}
+
+#[derive(Clone, Deserialize)]
+struct Runner {
+    id: u64,
+    name: String,
+}
+
+impl<T> From<Page<T>> for Vec<T> {
+    fn from(page: Page<T>) -> Self {
+        page.entries
+    }
+}
+
+impl Job {
+    /// Whether the job waits for nothing but a runner.
+    pub fn is_queued(&self) -> bool {
+        self.status == "queued" && self.runner_id.unwrap_or(0) == 0
+    }
+
+    /// The job's labels, sorted.
+    pub fn runs_on(&self) -> Vec<String> {
+        let mut labels = self.labels.clone().unwrap_or_default();
+        labels.sort();
+        labels
+    }
+}
+
+impl WorkflowRun {
+    /// The name of the workflow's file.
+    pub fn file(&self) -> &str {
+        self.path.split('@').next().and_then(|path| path.rsplit('/').next()).unwrap_or_default()
+    }
+}
+
+impl Forge {
+    /// All queued and running jobs, and perhaps other jobs of their runs.
+    pub async fn open_jobs(&self) -> Result<Vec<Job>, ForgeError> {
+        let mut jobs = self.host.open_jobs(self).await?;
+        // A job appears twice if it moves to another page while the pages are read.
+        jobs.sort_by_key(|job| job.id);
+        jobs.dedup_by_key(|job| job.id);
+        Ok(jobs)
+    }
+
+    /// The jobs of a run's latest attempt. A deleted run has none.
+    pub async fn jobs_of(&self, run: u64) -> Result<Vec<Job>, ForgeError> {
+        match self.list_in::<Page<_>, _>(&format!("/actions/runs/{run}/jobs?")).await {
+            Err(ForgeError::NotFound) => Ok(Vec::new()),
+            listed => listed,
+        }
+    }
+
+    /// A job's current state.
+    pub async fn job(&self, id: u64) -> Result<Job, ForgeError> {
+        self.get(&format!("/actions/jobs/{id}")).await
+    }
+
+    /// The newest runs, as many as fit on a page.
+    pub async fn recent_runs(&self) -> Result<Vec<WorkflowRun>, ForgeError> {
+        Ok(self.get::<Page<_>>("/actions/runs?page=1").await?.into())
+    }
+
+    /// The run that a job belongs to.
+    pub async fn run_of(&self, job: &Job) -> Result<WorkflowRun, ForgeError> {
+        self.get(&format!("/actions/runs/{}", job.run_id)).await
+    }
+
+    /// Whether a push to the default branch started a run.
+    pub async fn is_push_to_default(&self, run: &WorkflowRun) -> Result<bool, ForgeError> {
+        let branch = self.about().await?.default_branch;
+        Ok(run.event == "push"
+            && run.head_branch.as_ref() == Some(&branch)
+            && self.host.confirms_branch(self, run, &branch).await?)
+    }
+
+    /// Registers a runner for one job of this repository.
+    pub async fn register_runner(&self, name: &str, labels: &[String]) -> Result<Registration, ForgeError> {
+        let address = self.address();
+        let registration = self.host.register_runner(self, name, labels).await?;
+        self.confirm(&address).await.map(|()| registration)
+    }
+
+    /// The ids of the runners with this name.
+    pub async fn runners_named(&self, name: &str) -> Result<Vec<u64>, ForgeError> {
+        let all: Vec<Runner> = self.list_in::<Page<_>, _>("/actions/runners?").await?;
+        Ok(all.iter().filter(|runner| runner.name == name).map(|runner| runner.id).collect())
+    }
+
+    /// Returns whether the runner existed. GitHub rejects this while the runner has a job, and Gitea does not.
+    pub async fn remove_runner(&self, id: u64) -> Result<bool, ForgeError> {
+        match self.call::<IgnoredAny>(Method::DELETE, &format!("/actions/runners/{id}"), None).await {
+            Err(ForgeError::NotFound) => Ok(false),
+            removed => removed.map(|_| true),
+        }
+    }
+
+    /// GitHub's current runner program for Linux on `x64` or `arm64`.
+    pub async fn runner_download(&self, architecture: &str) -> Result<Option<RunnerDownload>, ForgeError> {
+        let all: Vec<RunnerDownload> = self.get("/actions/runners/downloads").await?;
+        Ok(all.into_iter().find(|it| it.os == "linux" && it.architecture == architecture))
+    }
+}

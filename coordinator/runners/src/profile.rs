@@ -1,0 +1,105 @@
+//! Turns a label of the policy into the sandbox that one repository's jobs get.
+
+use longshore_documents::equipment::Equipment;
+use longshore_documents::sandboxes::Container;
+use longshore_pipeline::{TIMEOUT_MS_MAX, label_value, size_bytes};
+use longshore_protocol::features::{Egress, KeptFiles, Service};
+use longshore_protocol::runners::{RunnerLabel, RunnerPolicy};
+use longshore_sandboxes::InternalSandbox;
+use longshore_wire::repositories::labels::{REPOSITORY, RUNNER};
+use longshore_wire::repositories::{ForgeKind, Repository};
+use reqwest::Url;
+use serde::{Deserialize, Serialize};
+
+use crate::error::{Result, RunnerError};
+
+/// The run label of a sandbox in which a layer is made.
+const PREPARES: &str = "longshore.prepares";
+
+/// Making a layer takes only `tar`.
+const HELPER_BYTES: u64 = 256 << 20;
+const HELPER_MS: u64 = 60 * 60 * 1000;
+
+/// Everything that determines a runner, as it was when the runner started.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Profile {
+    pub(crate) repository: Repository,
+    /// The labels with which the runner registers. With more than its job's, it could take other runners' jobs.
+    pub(crate) runs_on: Vec<String>,
+    pub(crate) name: String,
+    /// Has `docker` only if the repository may use it.
+    pub(crate) label: RunnerLabel,
+    pub(crate) is_warm: bool,
+    /// The operator's address or file of the runner program.
+    pub(crate) program: Option<String>,
+    registry_mirror: Option<String>,
+}
+
+impl Profile {
+    /// `None` if the fleet does not serve such a job.
+    pub(crate) fn of(
+        policy: &RunnerPolicy,
+        repository: &Repository,
+        takes_forks: bool,
+        runs_on: &[String],
+    ) -> Option<Self> {
+        let settings = repository.runners?;
+        let (name, label) = policy.label_for(runs_on)?;
+        Some(Self {
+            repository: repository.clone(),
+            runs_on: runs_on.to_vec(),
+            name: name.clone(),
+            label: RunnerLabel { docker: label.docker && (!takes_forks || settings.docker_for_forks), ..label.clone() },
+            is_warm: !takes_forks || settings.warm_for_forks,
+            program: if repository.forge == ForgeKind::Github { &policy.github } else { &policy.gitea }.clone(),
+            registry_mirror: policy.registry_mirror.clone(),
+        })
+    }
+
+    pub(crate) fn is_github(&self) -> bool {
+        self.repository.forge == ForgeKind::Github
+    }
+
+    /// A sandbox without a network, in which a layer is added to `files` or to the label's image.
+    pub(crate) fn helper(&self, files: Option<KeptFiles>) -> InternalSandbox {
+        let equipment = Box::new(Equipment {
+            pool: self.label.pool.as_ref().and_then(|pool| pool.parse().ok()),
+            is_helper: true,
+            labels: [(PREPARES.to_owned(), label_value(&self.name))].into(),
+            ..Equipment::default()
+        });
+        let container =
+            Container { image: self.label.image.clone(), files, memory_bytes: HELPER_BYTES, cpus: None, equipment };
+        InternalSandbox { tenant: self.repository.tenant.clone(), container, egress: None, timeout_ms: HELPER_MS }
+    }
+
+    /// The sandbox of a job. The Git host enforces the job's timeout.
+    pub(crate) fn sandbox(&self, files: KeptFiles) -> Result<InternalSandbox> {
+        let InternalSandbox { tenant, mut container, .. } = self.helper(Some(files));
+        container.memory_bytes = size_bytes(&self.label.memory).map_err(RunnerError::Unusable)?;
+        container.equipment.is_helper = false;
+        container.cpus = self.label.cpus;
+        let labels = [(REPOSITORY, self.repository.label()), (RUNNER, &self.name)];
+        container.equipment.labels = labels.map(|(key, value)| (key.to_owned(), label_value(value))).into();
+        // As on a machine. Browsers crash with Docker's 64 MiB.
+        container.equipment.shape.shm_bytes = Some(container.memory_bytes / 2);
+        if self.label.docker {
+            let mut engine = Service::docker();
+            engine.resources.memory_bytes = Some(container.memory_bytes);
+            engine.resources.cpus = container.cpus;
+            engine.command.extend(self.registry_mirror.iter().map(|url| format!("--registry-mirror={url}")));
+            container.equipment.services.push(engine);
+        }
+        let mut egress = self.label.network.clone();
+        if let Egress::Allow(hosts) = &mut egress {
+            let mirror = self.registry_mirror.iter().filter(|_| self.label.docker);
+            hosts.extend(mirror.chain([&self.repository.url]).filter_map(|url| host_of(url)));
+        }
+        Ok(InternalSandbox { tenant, container, egress: Some(egress), timeout_ms: TIMEOUT_MS_MAX })
+    }
+}
+
+fn host_of(url: &str) -> Option<String> {
+    let url = Url::parse(url).ok()?;
+    Some(format!("{}:{}", url.host_str()?, url.port_or_known_default()?))
+}

@@ -1,0 +1,89 @@
+//! Tells people and Prometheus which jobs wait, and why.
+
+use longshore_documents::repositories::RunnersViews;
+use longshore_protocol::process::wall_ms;
+use longshore_protocol::runners::RunnerPolicy;
+use longshore_repositories::forges::Job;
+use longshore_service::Service;
+use longshore_storage::store::documents::Collection as _;
+use longshore_wire::repositories::Repository;
+use longshore_wire::repositories::runners::{JobSummary, RunnersView};
+
+use crate::error::Result;
+use crate::profile::Profile;
+use crate::runner::Stage;
+
+const QUEUED_MAX: usize = 100;
+
+/// One repository's stored view and gauges.
+pub(crate) struct Report {
+    id: String,
+    label: String,
+    saved: Option<RunnersView>,
+}
+
+impl Report {
+    pub(crate) fn new(repository: &Repository) -> Self {
+        Self { id: repository.id.clone(), label: repository.label().to_owned(), saved: None }
+    }
+
+    pub(crate) async fn save(&mut self, service: &Service, mut view: RunnersView) -> Result<()> {
+        view.queued.sort_by_key(|it| it.job.queued_at_ms);
+        view.queued.truncate(QUEUED_MAX);
+        if self.saved.as_ref() != Some(&view) {
+            service.save(RunnersViews::put(&self.id, &view, None)).await?;
+            self.saved = Some(view);
+        }
+        Ok(())
+    }
+
+    /// Keeps the last list of jobs, which has this age. A job may have been waiting for as long.
+    pub(crate) async fn save_problem(
+        &mut self,
+        service: &Service,
+        problem: String,
+        age: std::time::Duration,
+    ) -> Result<()> {
+        metrics::gauge!("longshore_runner_oldest_wait_seconds", "repository" => self.label.clone()).set(age);
+        self.save(service, RunnersView { problem: Some(problem), ..self.saved.clone().unwrap_or_default() }).await
+    }
+
+    /// Takes the times at which the jobs were queued that the fleet serves.
+    pub(crate) fn set_gauges(&self, queued_at_ms: &[u64]) {
+        let labels = [("repository", self.label.clone())];
+        let wait_ms = queued_at_ms.iter().min().map_or(0, |at| wall_ms().saturating_sub(*at));
+        metrics::gauge!("longshore_runner_jobs_queued", &labels).set(queued_at_ms.len() as f64);
+        metrics::gauge!("longshore_runner_oldest_wait_seconds", &labels).set(wait_ms as f64 / 1e3);
+    }
+}
+
+impl Drop for Report {
+    fn drop(&mut self) {
+        self.set_gauges(&[]);
+    }
+}
+
+pub(crate) fn summary(job: &Job, queued_at_ms: u64) -> JobSummary {
+    let url = job.html_url.clone().filter(|url| url.starts_with("http")).unwrap_or_default();
+    JobSummary { name: job.name.clone(), url, queued_at_ms }
+}
+
+pub(crate) fn no_label(policy: &RunnerPolicy, runs_on: &[String]) -> String {
+    let known: Vec<_> = policy.labels.keys().map(String::as_str).collect();
+    format!("no label matches `runs-on: [{}]`; the policy has [{}]", runs_on.join(", "), known.join(", "))
+}
+
+/// `stage` is that of the runner that would be the job's.
+pub(crate) fn reason(profile: &Profile, stage: Option<Stage>, failure: Option<&str>) -> String {
+    let label = &profile.label;
+    let pool = label.pool.as_ref().map_or_else(|| "the pool for sandboxes".to_owned(), |it| format!("the pool {it}"));
+    let engine = if label.docker { ", as much for Docker, and --allow-privileged" } else { "" };
+    match (failure, stage) {
+        (Some(failure), _) => format!("its last runner has failed: {failure}"),
+        (_, Some(Stage::New)) => "a runner is starting".to_owned(),
+        (_, Some(Stage::Installing)) => format!("a worker of {pool} must add the runner program to {}", label.image),
+        (_, Some(Stage::AwaitingRoom)) => format!("it needs a worker of {pool} with {} free{engine}", label.memory),
+        (_, Some(Stage::Listening { .. })) => "a runner is connecting to the Git host".to_owned(),
+        (_, Some(Stage::Ending) | None) => "earlier jobs are still waiting for room".to_owned(),
+    }
+}

@@ -1,0 +1,91 @@
+//! Sandboxes that the coordinator drives itself, for the runners of Git hosts.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use longshore_core::journal::Millis;
+use longshore_documents::sandboxes::{Container, Ending, OnTimeout, Ports, Sizes};
+use longshore_driver::request::Request;
+use longshore_protocol::features::{Egress, KeptFiles};
+use longshore_service::caller::Caller;
+use longshore_storage::store::documents::DocumentChanges;
+use longshore_supervisor::calls::Call;
+use tokio::time::timeout;
+
+use crate::unwanted::unwanted;
+use crate::{Patience, Sandbox, SandboxError, Sandboxes, Wanted};
+
+/// How long a worker may take to report that a sandbox has exited. This covers its restart.
+const EXIT_WAIT: Duration = Duration::from_mins(1);
+
+/// An internal sandbox to create.
+#[derive(Clone)]
+pub struct InternalSandbox {
+    /// Who pays for the sandbox.
+    pub tenant: String,
+    /// INVARIANT: its equipment has labels.
+    pub container: Container,
+    /// `None` means no network.
+    pub egress: Option<Egress>,
+    /// How long the sandbox may run.
+    pub timeout_ms: Millis,
+}
+
+impl Sandboxes {
+    /// Waits in the pool's queue for as long as `patience` allows.
+    pub async fn create_internal(
+        self: &Arc<Self>,
+        order: InternalSandbox,
+        patience: Patience,
+    ) -> Result<Arc<Sandbox>, SandboxError> {
+        let InternalSandbox { tenant, container, egress, timeout_ms } = order;
+        let by = Caller::acting_for(&tenant);
+        let mut template = self.bare_template(tenant, &container.image);
+        template.container = container;
+        let wanted = Wanted {
+            timeout_ms,
+            on_timeout: OnTimeout::End,
+            env: [].into(),
+            metadata: [].into(),
+            egress,
+            ports: Ports::default(),
+            sizes: Sizes::default(),
+            retention_ms: None,
+            patience,
+            extras: None,
+        };
+        Box::pin(self.create_from(&by, &template.container.image, &template, wanted, false)).await
+    }
+
+    /// Ends a sandbox, unless it has ended. With an exit code its run passes or fails, and otherwise it is cancelled.
+    pub async fn conclude(self: &Arc<Self>, sandbox: &Arc<Sandbox>, code: Option<u8>) -> Result<(), SandboxError> {
+        if let Some(code) = code {
+            // The sandbox may be gone before its reply has arrived.
+            drop(self.call(&Arc::clone(sandbox).into(), &Call::Exit(code)).await);
+            drop(timeout(EXIT_WAIT, sandbox.ended()).await);
+        }
+        self.end(sandbox, Ending::Killed).await
+    }
+
+    /// Takes a snapshot, which is soon deleted unless the caller saves [`keep_until`](Self::keep_until).
+    pub async fn files_of(&self, sandbox: &Sandbox) -> Result<KeptFiles, SandboxError> {
+        Ok(self.commit_in_turn(sandbox).await?.1)
+    }
+
+    /// The change that sets when a snapshot is deleted.
+    pub fn keep_until(files: &KeptFiles, until_ms: Millis) -> DocumentChanges {
+        unwanted(files, until_ms)
+    }
+
+    /// Whether a live worker is known to have a snapshot. A sandbox would otherwise wait for one to come back.
+    pub async fn can_reach(&self, files: &KeptFiles) -> Result<bool, SandboxError> {
+        let mut workers = self.service.workers();
+        workers.retain(|worker| worker.alive);
+        if workers.iter().any(|worker| worker.engine == files.engine) {
+            return Ok(true);
+        }
+        let listed = self.service.command(|reply| Request::Snapshots { reply }).await?;
+        let own = listed.iter().find(|view| view.snapshot == files.snapshot);
+        Ok(own.is_some_and(|view| workers.iter().any(|it| view.workers.contains(&it.worker))))
+    }
+}
