@@ -1,10 +1,11 @@
 """Each fault fires its alerts, for the right host or pool, and no others."""
 
+import json
 import re
 import warnings
 
 import pytest
-from replay import RULES, assert_fires
+from replay import RULES, RULES_FILE, assert_fires, promtool
 from scenario import SPOT_WORKERS, WORKERS
 
 LEADER = "whichever coordinator leads"
@@ -29,6 +30,7 @@ EXPECTED = {
     ],
 }
 LABELS = {name: set(labels) for alerts in EXPECTED.values() for name, labels in alerts}
+LABELS["LongshoreJobsQueued"] = {"repository"}
 
 
 @pytest.mark.parametrize("name", EXPECTED)
@@ -46,6 +48,18 @@ def test_an_episode_fires_exactly_its_alerts(played, name, tmp_path):
         ignored = "LongshoreNoCoordinator"
         warnings.warn(f"the machine stalled and no coordinator led, so {ignored} may fire", stacklevel=1)
     assert_fires(played.prometheus, episode, alerts, ignored, tmp_path)
+
+
+def test_a_job_that_stays_queued_fires_its_alert(tmp_path):
+    """The scenario has no Git host, so these series are made up. tests/runners reads the real gauges."""
+    wait = 'longshore_runner_oldest_wait_seconds{{instance="a", repository="{}"}}'.format
+    series = {'longshore_leader{instance="a"}': "1x9", wait("stuck"): "0+60x9", wait("busy"): "30x9"}
+    fired = {"expr": 'max by (repository) (ALERTS{alertstate="firing"})', "eval_time": "9m"}
+    fired["exp_samples"] = [{"labels": '{repository="stuck"}', "value": 1}]
+    inputs = [{"series": name, "values": values} for name, values in series.items()]
+    test = {"interval": "1m", "input_series": inputs, "promql_expr_test": [fired]}
+    (tmp_path / "test.json").write_text(json.dumps({"rule_files": [str(RULES_FILE)], "tests": [test]}))
+    promtool("test", "rules", tmp_path / "test.json")
 
 
 def test_every_alert_has_a_staged_fault():

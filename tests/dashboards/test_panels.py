@@ -19,6 +19,9 @@ PANELS = [
 # The scenario does not reliably raise these panels above zero. Every other panel must show a non-zero value.
 MAY_STAY_AT_ZERO = {
     "Runs that the fleet failed",
+    "Queued jobs",
+    "Longest wait for a runner",
+    "Jobs that end per minute",
     "Sandboxes",
     "Images pulled per minute",
     "Sandboxes that end per minute",

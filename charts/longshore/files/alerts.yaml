@@ -11,6 +11,14 @@ groups:
           summary: "A step has waited {{ $value | humanizeDuration }} for a worker of the pool {{ $labels.pool }}"
           description: The pool has no worker that takes steps, or too few.
           runbook: docs/runbooks/LongshoreStepsWait.md
+      - alert: LongshoreJobsQueued
+        expr: max by (repository) (longshore_runner_oldest_wait_seconds and on (instance) longshore_leader == 1) > 120
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A job of {{ $labels.repository }} has waited {{ $value | humanizeDuration }} for a runner"
+          description: The pool has no room, or the runners cannot start. `longshore repo show` says which.
+          runbook: docs/runbooks/LongshoreJobsQueued.md
       - alert: LongshoreNoCoordinator
         expr: absent(longshore_leader == 1)
         for: 1m

@@ -151,3 +151,21 @@ rows:
         colors: {lost: red}
         queries:
           "{{cause}}": 60 * sum by (cause) (rate(longshore_sandboxes_ended_total[$r]))
+  Do the jobs of Actions workflows get runners?:
+    - - title: Queued jobs
+        about: "`longshore repo show` says why a job waits."
+        unit: short
+        queries:
+          jobs: sum(leader(longshore_runner_jobs_queued)) or vector(0)
+      - title: Longest wait for a runner
+        about: Jobs whose labels the fleet does not serve are not counted.
+        unit: s
+        alarm: 120
+        queries:
+          wait: max(leader(longshore_runner_oldest_wait_seconds)) or vector(0)
+      - title: Jobs that end per minute
+        about: A job is lost if its runner died before it reported a result.
+        unit: short
+        colors: {lost: red}
+        queries:
+          "{{result}}": 60 * sum by (result) (rate(longshore_runner_jobs_total[$r]))
