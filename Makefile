@@ -1,7 +1,7 @@
 # The commands for developers. Each says what it installs first, can be repeated, and leaves nothing running.
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-long test-all test-chaos test-fleet test-web test-security test-sandboxes test-harnesses test-forge test-scores test-hosts test-docker fuzz test-charts test-cluster test-dashboards test-platforms test-kernel test-compose test-packages package test-sim test-released bench lint fmt clean-services
+.PHONY: help build demo test test-long test-all test-chaos test-fleet test-web test-security test-sandboxes test-harnesses test-forge test-runners test-scores test-hosts test-docker fuzz test-charts test-cluster test-dashboards test-platforms test-kernel test-compose test-packages package test-sim test-released bench lint fmt clean-services
 
 help: ## prints this list
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -42,6 +42,9 @@ test-harnesses: ## runs Inspect's own checks, the Inspect and Harbor examples on
 
 test-forge: ## tests Git host support against a real Gitea and GitHub's published API description; ROWS=short runs CI's subset
 	@scripts/test-forge.sh $(ROWS)
+
+test-runners: ## runs Actions workflows with the real runners of Gitea and GitHub; ROWS=short runs CI's subset
+	@scripts/test-runners.sh $(ROWS)
 
 test-scores: ## tests the scores of evaluations, and compares row results with plain Docker; ROWS=short runs CI's subset
 	@scripts/test-scores.sh $(ROWS)

@@ -16,6 +16,7 @@
 #   base-image.sh tools TAG         this machine's pip, npm, cargo, apt, git, curl and sudo
 #   base-image.sh clients TAG       tools, with this machine's Maven, aiohttp, ssh and psql, and a Go program
 #   base-image.sh sandbox TAG       this machine's programs, as examples/sandboxes/Dockerfile has them
+#   base-image.sh runner TAG        tools, with what templates/runner/Dockerfile has for the runners
 #   base-image.sh no-grafana TAG    a placeholder that passes Grafana's health check
 #   base-image.sh git TAG           this machine's glibc, git and ssh
 #   base-image.sh rust TAG          debian-cc with this machine's Rust and our crates
@@ -161,6 +162,8 @@ case ${1:-} in
         host_image docker "${2:-docker:dind}" 'VOLUME /var/lib/docker' 'ENTRYPOINT ["entrypoint"]' 'CMD ["dockerd"]'
         ;;
     docker-clients) host_image docker_clients "${2:?a tag}" ;;
+    # GitHub's runner needs either ICU or this variable.
+    runner) host_image runner "${2:?a tag}" 'USER dev' 'ENV DOTNET_SYSTEM_GLOBALIZATION_INVARIANT=1' ;;
     tools) host_image tools "${2:?a tag}" ;;
     clients) host_image clients "${2:?a tag}" ;;
     sandbox) host_image sandbox "${2:?a tag}" 'USER user' 'WORKDIR /home/user' ;;

@@ -91,6 +91,7 @@ esac
 [[ ! ${LONGSHORE_TEST_BINARY:-} || " $* " == *' --rows '* ]] ||
     die "with LONGSHORE_TEST_BINARY, name the rows: a full run overwrites the benchmark pages in docs/"
 "$root/scripts/setup.sh" bench
+"$root/scripts/setup.sh" runners
 mkdir -p "$bench"
 only_one "$bench/lock" "a benchmark"
 at_exit true # ends a build that is interrupted

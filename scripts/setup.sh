@@ -20,6 +20,9 @@
 #                    and E2B's SDK for JavaScript. Needs Node 20, and Python 3.12 or micromamba
 #   setup.sh forge   what demo needs, postgres, Chromium, Gitea, what GitHub has published, and the Python packages of
 #                    tests/forge. Needs gitea in the PATH, or micromamba
+#   setup.sh runners what forge needs, Gitea's runner, and the action of tests/runners. Needs Go 1.21 or newer
+#   setup.sh github-runner
+#                    GitHub's runner and the Docker of Debian sid, for the long form of tests/runners. Needs micromamba
 #   setup.sh scores  what demo needs, git, and the Python packages of tests/scores
 #   setup.sh data-libraries
 #                    pandas, pyarrow, datasets and human-eval, for the long form of tests/scores
@@ -57,6 +60,8 @@ crane_built_version=0.21.6 # of conda-forge
 pg8000_version=1.31.8 # as in examples/ci.yaml
 human_eval_version=1.0.3 # as in examples/batch/fetch.py
 gitea_version=1.25.5
+gitea_runner_version=v1.0.9-0.20260731160927-34bfa1915022
+github_runner_version=2.324
 kubernetes_version=1.34.3
 etcd_version=3.4.16
 helm_version=v3.19.0
@@ -297,6 +302,37 @@ install_gitea() (
         die "needs gitea in the PATH (https://about.gitea.com/products/gitea/), or micromamba, to install it from conda-forge"
 )
 
+install_gitea_runner() {
+    local dir=$cache/gitea-runner-$gitea_runner_version
+    if [ "$cache/bin/gitea-runner" -ef "$dir/runner" ]; then return; fi
+    say "building Gitea's runner into $dir (some minutes)"
+    GOBIN=$dir CGO_ENABLED=0 go install -gcflags=all=-dwarf=false -ldflags='-s -w' "gitea.com/gitea/runner@$gitea_runner_version"
+    mkdir -p "$cache/bin"
+    ln -sf "$dir/runner" "$cache/bin/gitea-runner"
+}
+
+# Packs conda-forge's build as GitHub packs its own, with a link to the image's Node.
+install_github_runner() {
+    local dir=$cache/github-runner
+    if [ -f "$dir.tar.gz" ]; then return; fi
+    have micromamba || die "needs micromamba, to install GitHub's runner from conda-forge"
+    say "installing actions-runner $github_runner_version from conda-forge into $dir"
+    micromamba create --quiet --yes --no-deps --prefix "$dir" --channel conda-forge "actions-runner=$github_runner_version" >/dev/null
+    mkdir -p "$dir/lib/actions-runner/externals/node20/bin"
+    ln -sf /usr/bin/node "$dir/lib/actions-runner/externals/node20/bin/node"
+    tar -C "$dir/lib/actions-runner" -c . | gzip -1 >"$dir.new"
+    mv "$dir.new" "$dir.tar.gz"
+}
+
+bundle_action() {
+    local dir=$cache/action source=$root/tests/runners/action.cjs
+    if cmp -s "$source" "$dir/wanted"; then return; fi
+    say "bundling $source with @actions/* from npm into $dir"
+    npm install --silent --no-audit --no-fund --prefix "$dir" @actions/{core@1.11.1,cache@4.0.3,artifact@1.1.2} esbuild@0.25.5
+    NODE_PATH=$dir/node_modules "$dir/node_modules/.bin/esbuild" "$source" --bundle --platform=node --log-level=error --outfile="$dir/index.js"
+    cp "$source" "$dir/wanted"
+}
+
 # Downloads GitHub's API description and its example webhook deliveries. Each package also contains 400 MB for other
 # versions.
 download_github() {
@@ -357,15 +393,17 @@ download_ci_packages() {
 # others are never imported, so every machine takes them for the same version of Python.
 download_bench_packages() {
     local dir=$cache/bench-packages django=django==5.2.7
+    local more=duckdb==1.3.2 # brings the row `actions` to 300 MB
     local -a wheels=(numpy==2.2.6 scipy==1.15.3 pandas==2.2.3 sympy==1.14.0 asgiref==3.9.1 sqlparse==0.5.3)
     local -a pip=("$cache/web/bin/pip" download --quiet --disable-pip-version-check --no-deps)
-    if [ "$(cat "$dir/wanted" 2>/dev/null)" = "$django ${wheels[*]}" ]; then return; fi
+    if [ "$(cat "$dir/wanted" 2>/dev/null)" = "$django ${wheels[*]} $more" ]; then return; fi
     say "downloading $django ${wheels[*]} from PyPI into $dir"
     rm -rf "$dir"
     "${pip[@]}" --dest "$dir/wheels" --only-binary :all: --python-version 3.11 "${wheels[@]}"
+    "${pip[@]}" --dest "$dir/more" --only-binary :all: --python-version 3.11 "$more"
     "${pip[@]}" --dest "$dir" --no-binary django "$django"
     mv "$dir"/django-*.tar.gz "$dir/django.tar.gz"
-    echo "$django ${wheels[*]}" >"$dir/wanted"
+    echo "$django ${wheels[*]} $more" >"$dir/wanted"
 }
 
 # install_human_eval [all]: tests read the tasks from the wheel. With `all`, the package and pandas are installed too:
@@ -492,6 +530,15 @@ case ${1:-} in
         install_helm
         install_python_packages charts
         ;;
+    runners)
+        "$root/scripts/setup.sh" forge
+        # shellcheck disable=SC2046
+        install_packages $(printf '%s\n' 'have go | golang-go' 'have sudo | sudo' 'have zstd | zstd' \
+            'have docker-registry | docker-registry' | missing_packages)
+        install_gitea_runner
+        bundle_action
+        ;;
+    github-runner) install_github_runner; install_docker_of_sid ;;
     docker-clients)
         install_docker_of_sid
         install_python_packages docker clients

@@ -18,6 +18,7 @@ short() {
 - test             test
 1 web-short        test-web ROWS=short
 1 hosts-short      test-hosts ROWS=short
+1 runners-short    test-runners ROWS=short
 2 fleet-short      test-fleet ROWS=short
 2 scores-short     test-scores ROWS=short
 2 docker-short     test-docker ROWS=short
@@ -35,6 +36,7 @@ all() {
 - web         test-web
 - security    test-security
 - forge       test-forge
+- runners     test-runners
 - scores      test-scores
 - hosts       test-hosts
 - docker      test-docker
@@ -111,7 +113,7 @@ interrupt() {
 # reports the error.
 install_ahead() {
     local profile
-    for profile in test charts sandboxes web forge fleet scores hosts docker; do scripts/setup.sh "$profile"; done
+    for profile in test charts sandboxes web forge fleet scores hosts docker runners; do scripts/setup.sh "$profile"; done
 }
 
 # Repeats the failures at the end, because some CI systems keep only the end of a long log.

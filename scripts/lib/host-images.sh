@@ -226,3 +226,15 @@ func main() {
 END
     CGO_ENABLED=0 go build -o "$to/usr/bin/go-get" "$to.go"
 }
+
+runner_rootfs() {
+    local to=$1
+    tools_rootfs "$to"
+    rm "$to/usr/bin/cargo"
+    copy "$to" /usr/bin/{bash,chown,cp,find,grep,gzip,install,sed,sha256sum,sort,tar,xargs,zstd,zstdmt,unzstd} /usr/{lib,share}/git-core
+    install "$(docker_path)" "$to/usr/bin/docker"
+    # GitHub's runner loads these libraries.
+    copy "$to" /usr/lib/*-linux-gnu/lib{rt,dl,pthread,icuuc,icui18n,icudata}.so.*
+    install -d -o 1500 -g 1500 "$to/home/dev"
+    sed -i '/^dev:/s|:/tmp:|:/home/dev:|' "$to/etc/passwd"
+}

@@ -26,6 +26,7 @@ mod profile;
 mod registry;
 mod report;
 mod rows;
+mod script;
 mod testbed;
 mod xargs;
 

@@ -20,9 +20,9 @@ SETTINGS = """
 WORK_PATH = {home}
 RUN_USER = {user}
 [server]
-HTTP_ADDR = 127.0.0.1
+HTTP_ADDR = {host}
 HTTP_PORT = {port}
-ROOT_URL = http://127.0.0.1:{port}/
+ROOT_URL = http://{host}:{port}/
 OFFLINE_MODE = true
 DISABLE_SSH = true
 LFS_START_SERVER = true
@@ -38,7 +38,7 @@ ALLOWED_HOST_LIST = loopback
 [cron.update_checker]
 ENABLED = false
 [actions]
-ENABLED = false
+{actions}
 [indexer]
 ISSUE_INDEXER_TYPE = db
 [log]
@@ -61,12 +61,14 @@ def until(what, condition, seconds=300):
 
 
 class Gitea:
-    def __init__(self):
+    def __init__(self, host="127.0.0.1", actions="ENABLED = false"):
         """Gitea refuses to run as root, and other users cannot enter root's home directory."""
         self.home, self.port, self.process = Path(tempfile.mkdtemp(prefix="gitea", dir="/tmp")), free_port(), None
-        self.url = f"http://127.0.0.1:{self.port}"
+        self.url = f"http://{host}:{self.port}"
         shutil.copy(shutil.which("gitea"), self.home / "gitea")
-        (self.home / "app.ini").write_text(SETTINGS.format(home=self.home, port=self.port, user="nobody"))
+        (self.home / "app.ini").write_text(
+            SETTINGS.format(home=self.home, port=self.port, user="nobody", host=host, actions=actions)
+        )
         for path in [self.home, *self.home.iterdir()]:
             os.chown(path, NOBODY, NOBODY)
         env = {"PATH": "/usr/bin:/bin", "HOME": str(self.home), "USER": "nobody"}

@@ -78,9 +78,9 @@ class GitHub(ThreadingHTTPServer):
 
     request_queue_size = 256
 
-    def __init__(self, folder):
-        super().__init__(("127.0.0.1", 0), Handler)
-        self.folder, self.url = folder, f"http://127.0.0.1:{self.server_port}"
+    def __init__(self, folder, host="127.0.0.1"):
+        super().__init__((host, 0), Handler)
+        self.folder, self.url = folder, f"http://{host}:{self.server_port}"
         # The ids of repositories by their names, and by the names that redirect to them.
         self.ids, self.redirects = {}, {}
         # The ids of the repositories that each token of the App covers; `None` for all.

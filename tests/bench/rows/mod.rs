@@ -1,5 +1,6 @@
 //! The benchmarks, called rows, one per file. The `FIGURES` of each say what it measures and what it is compared with.
 
+mod actions;
 mod batch;
 mod chain;
 mod commit;
@@ -74,6 +75,7 @@ pub(crate) enum Name {
     Instance,
     ManyImages,
     Push,
+    Actions,
     Reports,
     DataFiles,
     Project,
@@ -132,6 +134,7 @@ impl Name {
             Self::Instance => sandboxes::Instance::FIGURES,
             Self::ManyImages => many_images::ManyImages::FIGURES,
             Self::Push => push::Push::FIGURES,
+            Self::Actions => actions::Actions::FIGURES,
             Self::Reports => reports::Reports::FIGURES,
             Self::DataFiles => data_files::DataFiles::FIGURES,
             Self::Project => project::Project::<false>::FIGURES,
@@ -178,6 +181,7 @@ impl Name {
             Self::Instance => measure::<sandboxes::Instance>(testbed, runs).await,
             Self::ManyImages => measure::<many_images::ManyImages>(testbed, runs).await,
             Self::Push => measure::<push::Push>(testbed, runs).await,
+            Self::Actions => measure::<actions::Actions>(testbed, runs).await,
             Self::Reports => measure::<reports::Reports>(testbed, runs).await,
             Self::DataFiles => measure::<data_files::DataFiles>(testbed, runs).await,
             Self::Project => measure::<project::Project<false>>(testbed, runs).await,

@@ -1,25 +1,18 @@
 //! Measures the time from a Git host's webhook to the step's first instruction, and how many bytes an edit costs
 //! (`push.py`).
 
-use std::process::Stdio;
-
 use longshore_tests::Fleet;
-use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
-use tokio::process::{Child, ChildStdout, Command};
+use tokio::process::Command;
 
-use crate::failure::{Failure, Result};
+use crate::failure::Result;
 use crate::figure::{Figure, Goal};
 use crate::measure::Row;
+use crate::script::Script;
 use crate::testbed::{self, IMAGE, Testbed, WORKLOAD};
 
 pub(crate) struct Push {
     fleet: Fleet,
     script: Script,
-}
-
-struct Script {
-    process: Child,
-    lines: Lines<BufReader<ChildStdout>>,
 }
 
 impl Row for Push {
@@ -54,11 +47,8 @@ impl Row for Push {
         let mut python = Command::new(testbed.venv.join("bin/python"));
         python.arg(Testbed::sources().join("push.py")).arg(longshore_tests::binary::longshore());
         python.args([&testbed.docker, IMAGE, WORKLOAD]).arg(testbed.work_dir("push")?);
-        python.env("PYTHONPATH", Testbed::sources().join("../forge")).env("PYTHONDONTWRITEBYTECODE", "1");
-        let mut process =
-            python.env("DOCKER_HOST", &testbed.engine).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-        let lines = BufReader::new(process.stdout.take().expect("it is a pipe")).lines();
-        let mut script = Script { process, lines };
+        python.env("PYTHONPATH", Testbed::sources().join("../forge"));
+        let mut script = Script::start(python.env("DOCKER_HOST", &testbed.engine))?;
         let fleet =
             testbed.fleet(2).with_secrets().coordinator_args(&["--public-url", &script.read().await?]).start().await;
         script.write(&fleet.url("")).await?;
@@ -82,25 +72,9 @@ impl Row for Push {
             .to_owned()
     }
 
-    async fn finish(mut self) -> Result<()> {
-        // `wait` closes the script's stdin, which makes the script stop Gitea.
-        self.script.process.wait().await?;
+    async fn finish(self) -> Result<()> {
+        self.script.finish().await?;
         testbed::stop(self.fleet).await;
         Ok(())
-    }
-}
-
-impl Script {
-    async fn measure(&mut self, side: &str) -> Result<Vec<f64>> {
-        self.write(side).await?;
-        self.read().await?.split(' ').map(|figure| Ok(figure.parse()?)).collect()
-    }
-
-    async fn write(&mut self, line: &str) -> Result<()> {
-        Ok(self.process.stdin.as_mut().expect("it is a pipe").write_all(format!("{line}\n").as_bytes()).await?)
-    }
-
-    async fn read(&mut self) -> Result<String> {
-        self.lines.next_line().await?.ok_or_else(|| Failure::new("push.py has ended"))
     }
 }

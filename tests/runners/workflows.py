@@ -1,0 +1,142 @@
+"""A Gitea with Actions, its repositories and their workflows, and a fleet that serves them."""
+
+import functools
+import json
+import os
+import subprocess
+import threading
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+import requests
+from fleet import Coordinator, Fleet
+from gitea import PASSWORD, Gitea, Repository, until
+from harness import ADMIN, ENGINE, docker
+from relay import Relay
+
+# An address of this network namespace's loopback. In a sandbox, 127.0.0.1 would be the sandbox itself.
+HOST = "192.0.2.1"
+CACHE = Path(os.environ["LONGSHORE_TEST_CACHE"])
+IMAGE = "longshore-test/runner:latest"
+LABEL = {"image": IMAGE, "memory": "1GiB", "network": {"allow": [HOST]}}
+ACTION = {
+    "action.yml": {
+        "name": "action",
+        "inputs": {"do": {}, "name": {}, "path": {}, "token": {"default": "${{ github.token }}"}},
+        "runs": {"using": "node20", "main": "index.js"},
+    },
+    "index.js": (CACHE / "action/index.js").read_bytes(),
+}
+
+# Gitea otherwise takes a quarter of an hour to give up a job that it lost while it was assigning it.
+SETTINGS = """ENABLED = true
+DEFAULT_ACTIONS_URL = self
+ZOMBIE_TASK_TIMEOUT = 1m
+[cron.stop_zombie_tasks]
+SCHEDULE = @every 5s"""
+
+
+def add_address():
+    subprocess.run(["ip", "address", "replace", f"{HOST}/32", "dev", "lo"], check=True)
+
+
+def containers(engine=ENGINE):
+    """All but those in which a worker keeps its networks ready."""
+    return [it for it in docker("ps", "--all", "--format", "{{.Names}}", engine=engine).split() if ".net." not in it]
+
+
+def start_gitea(folder):
+    gitea = Gitea(HOST, SETTINGS)
+    Repository(gitea, folder, "boss", "action").push(ACTION)
+    return gitea
+
+
+def action(do, **inputs):
+    return {"id": do, "uses": "boss/action@main", "with": {"do": do} | inputs}
+
+
+def job(*steps, on="small", **keys):
+    return {"runs-on": on, "steps": [it if isinstance(it, dict) else {"run": it} for it in steps]} | keys
+
+
+def workflow(on="push", **jobs):
+    return {".github/workflows/ci.yaml": {"on": on, "jobs": jobs}}
+
+
+class Files(ThreadingHTTPServer):
+    """Serves a folder, and records the paths that were asked for."""
+
+    def __init__(self, folder):
+        class Handler(SimpleHTTPRequestHandler):
+            def end_headers(self):
+                self.send_header("Cache-Control", "max-age=31536000, immutable")
+                super().end_headers()
+
+            def log_request(self, *_):
+                self.server.asked.append(self.path)
+
+        super().__init__((HOST, 0), functools.partial(Handler, directory=folder))
+        self.url, self.asked = f"http://{HOST}:{self.server_port}", []
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def __exit__(self, *_):
+        self.shutdown()
+        self.server_close()
+
+
+class App(Repository):
+    def begin(self):
+        """Gitea handles a push later, with the branch's newest commit. The next push could then get two runs."""
+        self.push({"README": "an app"})
+        until("Gitea has seen it", lambda: any(it["content"] for it in self.api("GET", "/activities/feeds")))
+
+    def jobs(self, commit=None):
+        return [it for it in self.api("GET", "/actions/jobs?limit=50")["jobs"] if commit in (None, it["head_sha"])]
+
+    def ended(self, commit):
+        """Waits for the commit's jobs, and returns them by name, each with its log."""
+
+        def all_ended():
+            jobs = self.jobs(commit)
+            return all(it.get("conclusion") for it in jobs) and jobs
+
+        return {it["name"]: it | {"log": self.log(it)} for it in until("the jobs end", all_ended)}
+
+    def log(self, job):
+        return requests.get(job["url"] + "/logs", auth=(self.owner, PASSWORD), timeout=60).text
+
+    def passes(self, files, **how):
+        jobs = self.ended(self.push(files, **how))
+        for it in jobs.values():
+            assert it["conclusion"] == "success", it["log"]
+        return jobs
+
+    def runners(self):
+        return self.api("GET", "/actions/runners")["runners"]
+
+
+class RunnerFleet(Fleet):
+    def __init__(self, home):
+        super().__init__(home)
+        self.workers, self.relay = {}, Relay(lambda: [self.url])
+        self.leader = Coordinator(self, "--public-url", self.relay.url)
+        self.url = self.leader.url
+        self.env |= {"LONGSHORE_TOKEN": ADMIN, "LONGSHORE_COORDINATOR": self.url}
+        self.set_labels()
+
+    def set_labels(self, settings=None, **labels):
+        labels = {name: LABEL | keys for name, keys in ({"small": {}} | labels).items()}
+        runners = {"gitea": str(CACHE / "bin/gitea-runner"), "labels": labels} | (settings or {})
+        self.ok("policy", "set", "-", stdin=json.dumps({"pools": {}, "runners": runners}))
+
+    def start_worker(self, name="near", engine=ENGINE, memory="5GiB"):
+        flags = ["--docker", engine, "--host-memory", memory, "--network-allow", HOST, "--allow-privileged"]
+        self.workers[name] = self.worker(ADMIN, *flags, state=name)
+        return self
+
+    def await_rest(self):
+        """Waits until no runner has a sandbox. By then the warm directories are saved."""
+        until("no run is open", lambda: not self.get("/v1/runs", state="open").json()["runs"])
+
+    def shows(self, app, words):
+        until(f"`repo show` says {words}", lambda: words in self.ok("repo", "show", app.name))
