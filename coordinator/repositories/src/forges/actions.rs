@@ -1,108 +1,17 @@
 //! The jobs and runners of GitHub Actions and Gitea Actions.
 
-use jiff::Timestamp;
-use longshore_protocol::secret::SecretValue;
 use reqwest::Method;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 use super::error::ForgeError;
 use super::forge::Forge;
-
-/// A job of a workflow's run.
-#[derive(Clone, Debug, Deserialize)]
-pub struct Job {
-    /// The Git host's id of the job.
-    pub id: u64,
-    /// The id of the job's [`WorkflowRun`].
-    pub run_id: u64,
-    /// The job's name, with its matrix values.
-    pub name: String,
-    /// The page with the job's log.
-    pub html_url: Option<String>,
-    labels: Option<Vec<String>>,
-    status: String,
-    /// How the job has ended, such as `success`.
-    pub conclusion: Option<String>,
-    /// The runner that has taken the job.
-    pub runner_id: Option<u64>,
-    /// When a runner took the job.
-    pub started_at: Option<Timestamp>,
-}
-
-/// One run of a workflow.
-#[derive(Clone, Debug, Deserialize)]
-pub struct WorkflowRun {
-    /// The Git host's id of the run.
-    pub id: u64,
-    /// What started the run, such as `push`.
-    pub event: String,
-    /// The title of the commit or pull request.
-    pub display_title: String,
-    path: String,
-    head_branch: Option<String>,
-    pub(super) head_sha: String,
-}
-
-/// A runner for one job. Its credentials cannot register another.
-pub struct Registration {
-    /// The Git host's id of the runner.
-    pub id: u64,
-    /// What the host's runner program needs in order to connect.
-    pub config: SecretValue,
-}
-
-/// A build of the runner program that a Git host offers.
-#[derive(Clone, Deserialize)]
-pub struct RunnerDownload {
-    pub(super) os: String,
-    pub(super) architecture: String,
-    /// The address of the archive, which names its version.
-    pub download_url: String,
-    /// The bearer token that an Enterprise Server wants for the download.
-    pub temp_download_token: Option<SecretValue>,
-    /// The archive's SHA-256, in hex.
-    pub sha256_checksum: Option<String>,
-}
-
-/// A page of a list that is wrapped in an object.
-#[derive(Clone, Deserialize)]
-pub(super) struct Page<T> {
-    #[serde(alias = "jobs", alias = "workflow_runs", alias = "runners", alias = "repositories")]
-    entries: Vec<T>,
-}
+use super::job::{Job, Page, Registration, RunnerDownload, WorkflowRun};
 
 #[derive(Clone, Deserialize)]
 struct Runner {
     id: u64,
     name: String,
-}
-
-impl<T> From<Page<T>> for Vec<T> {
-    fn from(page: Page<T>) -> Self {
-        page.entries
-    }
-}
-
-impl Job {
-    /// Whether the job waits for nothing but a runner.
-    pub fn is_queued(&self) -> bool {
-        self.status == "queued" && self.runner_id.unwrap_or(0) == 0
-    }
-
-    /// The job's labels, sorted.
-    pub fn runs_on(&self) -> Vec<String> {
-        let mut labels = self.labels.clone().unwrap_or_default();
-        labels.sort();
-        labels
-    }
-}
-
-impl WorkflowRun {
-    /// The name of the workflow's file.
-    pub fn file(&self) -> &str {
-        self.path.split('@').next().and_then(|path| path.rsplit('/').next()).unwrap_or_default()
-    }
 }
 
 impl Forge {

@@ -11,16 +11,23 @@ use reqwest::Method;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::actions::{Job, Registration, WorkflowRun};
 use super::budget::Poller;
 use super::client::{Client, Reusable};
 use super::error::ForgeError;
+use super::job::{Job, Registration, WorkflowRun};
 use super::location::{Expected, LastAbout, Location};
-use super::organisation::{self, Listed};
 use super::pull_request::PullRequest;
 use crate::git::Address;
 
 pub(super) type Answer<'a, T> = BoxFuture<'a, Result<T, ForgeError>>;
+
+/// A repository in the list of its organisation.
+#[derive(Clone, serde::Deserialize)]
+pub(super) struct Listed {
+    pub(super) name: String,
+    #[serde(default)]
+    pub(super) archived: bool,
+}
 
 /// One kind of Git host, with our credentials for one repository there.
 ///
@@ -70,7 +77,7 @@ pub(super) trait Host: Send + Sync {
 
     /// Lists the repositories of the organisation `owner`, which need not have the one of `forge`.
     fn repositories_of<'a>(&'a self, forge: &'a Forge, owner: &'a str) -> Answer<'a, Vec<Listed>> {
-        Box::pin(organisation::list(forge, owner))
+        Box::pin(forge.list_organisation(owner))
     }
 
     /// Creates an active webhook that delivers the events which [`Hint`](crate::forges::delivery::Hint) reads, and
@@ -162,5 +169,9 @@ impl Forge {
             self.host.forget_token();
         }
         answer
+    }
+
+    pub(super) async fn list_organisation(&self, owner: &str) -> Result<Vec<Listed>, ForgeError> {
+        self.client.pages::<Vec<_>, _>(&format!("/orgs/{owner}/repos?"), &self.token().await?).await
     }
 }

@@ -10,7 +10,7 @@
 //! | [`connection`] | gives git the repository's address and credentials |
 //! | [`pulls`], [`statuses`], [`hooks`], [`actions`], [`organisation`] | make the API calls that all hosts share |
 //! | [`identity`], [`location`] | find a repository by its id, even after a rename |
-//! | [`delivery`], [`pull_request`] | parse webhook deliveries and pull requests |
+//! | [`delivery`], [`pull_request`], [`job`] | parse webhook deliveries, pull requests and jobs |
 //! | [`sign_in`] | lets people sign in with their account at a host |
 //! | [`client`], [`budget`], [`error`] | send requests within the rate limits, and classify failures |
 
@@ -27,6 +27,7 @@ mod github;
 mod hooks;
 mod hosts;
 mod identity;
+mod job;
 mod location;
 mod organisation;
 mod pull_request;
@@ -35,7 +36,6 @@ mod sign_in;
 mod statuses;
 mod text;
 
-pub use self::actions::{Job, Registration, RunnerDownload, WorkflowRun};
 pub(crate) use self::budget::Budgets;
 pub use self::connection::Connection;
 pub(crate) use self::delivery::is_signed;
@@ -45,6 +45,7 @@ pub use self::forge::Forge;
 pub(crate) use self::github::{Rerun, RerunTarget};
 pub(crate) use self::hooks::JOB_EVENT;
 pub(crate) use self::hosts::detect_kind;
+pub use self::job::{Job, Registration, RunnerDownload, WorkflowRun};
 pub use self::location::About;
 pub(crate) use self::location::Expected;
 pub use self::organisation::repositories_of;

@@ -1,26 +1,13 @@
 //! Lists the repositories of an organisation.
 
 use longshore_wire::repositories::{Access, ForgeKind};
-use serde::Deserialize;
 
 use super::budget::Budgets;
 use super::connection::Connection;
 use super::error::ForgeError;
-use super::forge::Forge;
 use super::hosts::detect_kind;
 use super::location::Expected;
 use crate::git::Address;
-
-#[derive(Clone, Deserialize)]
-pub(super) struct Listed {
-    pub(super) name: String,
-    #[serde(default)]
-    pub(super) archived: bool,
-}
-
-pub(super) async fn list(forge: &Forge, owner: &str) -> Result<Vec<Listed>, ForgeError> {
-    forge.client.pages::<Vec<_>, _>(&format!("/orgs/{owner}/repos?"), &forge.token().await?).await
-}
 
 /// The clone URLs of the repositories at `https://HOST/ORGANISATION` that are not archived. The error is a message for
 /// the operator.

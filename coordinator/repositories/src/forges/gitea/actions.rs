@@ -5,9 +5,9 @@ use reqwest::Method;
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::forges::actions::Registration;
 use crate::forges::error::ForgeError;
 use crate::forges::forge::Forge;
+use crate::forges::job::Registration;
 
 #[derive(Deserialize)]
 struct RegistrationToken {

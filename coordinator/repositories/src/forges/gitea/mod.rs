@@ -12,11 +12,11 @@ use reqwest::Method;
 use serde::de::IgnoredAny;
 use serde_json::json;
 
-use super::actions::{Job, Page, Registration, WorkflowRun};
 use super::dialect::Dialect;
 use super::error::ForgeError;
 use super::forge::{Answer, Forge, Host};
 use super::hooks::hook_config;
+use super::job::{Job, Page, Registration, WorkflowRun};
 use super::pull_request::PullRequest;
 
 pub(super) static DIALECT: Dialect = Dialect {

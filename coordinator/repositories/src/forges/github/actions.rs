@@ -8,9 +8,9 @@ use reqwest::Method;
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::forges::actions::{Job, Page, Registration, WorkflowRun};
 use crate::forges::error::ForgeError;
 use crate::forges::forge::Forge;
+use crate::forges::job::{Job, Page, Registration, WorkflowRun};
 
 /// The runner group that every repository has.
 const DEFAULT_GROUP: u64 = 1;

@@ -19,12 +19,11 @@ use tokio_rustls::rustls::pki_types::PrivateKeyDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::sign::Signer;
 
-use crate::forges::actions::Page;
 use crate::forges::client::Client;
 use crate::forges::error::ForgeError;
-use crate::forges::forge::Forge;
+use crate::forges::forge::{Forge, Listed};
 use crate::forges::hooks::{HookConfig, hook_config};
-use crate::forges::organisation::Listed;
+use crate::forges::job::Page;
 
 /// How long an installation token is reused. Such a token expires after an hour, so a fetch that starts at the
 /// last moment still has time to authenticate.

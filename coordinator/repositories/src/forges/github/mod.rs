@@ -19,12 +19,11 @@ use serde_json::json;
 
 use self::app::App;
 pub(crate) use self::rerun::{Rerun, RerunTarget};
-use super::actions::{Job, Registration, WorkflowRun};
 use super::dialect::Dialect;
 use super::error::ForgeError;
-use super::forge::{Answer, Forge, Host};
+use super::forge::{Answer, Forge, Host, Listed};
 use super::hooks::hook_config;
-use super::organisation::{self, Listed};
+use super::job::{Job, Registration, WorkflowRun};
 use super::pull_request::PullRequest;
 
 pub(super) static DIALECT: Dialect = Dialect {
@@ -135,7 +134,7 @@ impl Host for GitHub {
 
     fn repositories_of<'a>(&'a self, forge: &'a Forge, owner: &'a str) -> Answer<'a, Vec<Listed>> {
         match self {
-            Self::Token(_) => Box::pin(organisation::list(forge, owner)),
+            Self::Token(_) => Box::pin(forge.list_organisation(owner)),
             Self::App(app) => Box::pin(app.repositories_of(&forge.client, owner)),
         }
     }
