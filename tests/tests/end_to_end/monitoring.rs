@@ -87,9 +87,10 @@ fn row(metric: &MetricDoc) -> String {
     format!("| `{}` | {kind} | {} | {} |", metric.name, labels.join("; "), metric.help)
 }
 
-/// The names of the metrics that a process with this table of metrics exports.
+/// The names of the metrics that a process with this table of metrics exports while it has no repository.
 fn names(table: &[MetricDoc]) -> BTreeSet<String> {
-    table.iter().chain([&BUILD_INFO]).map(|metric| metric.name.to_owned()).collect()
+    let exported = table.iter().filter(|metric| metric.labels.iter().all(|(name, _)| *name != "repository"));
+    exported.chain([&BUILD_INFO]).map(|metric| metric.name.to_owned()).collect()
 }
 
 /// Fetches a URL, ignoring any proxy that is set in the environment.
