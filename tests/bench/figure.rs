@@ -140,7 +140,8 @@ impl Entry {
         if self.runs.len() < RUNS_MIN && !self.is_long {
             add(format!("has {} runs, needs {RUNS_MIN}", self.runs.len()));
         }
-        if !self.value.is_finite() || self.value <= 0.0 {
+        let may_be_zero = self.goal == Goal::AtMost(0.0).text(&self.unit);
+        if !self.value.is_finite() || (self.value <= 0.0 && !may_be_zero) {
             add(format!("its value is {}", self.value));
         }
         if !self.baseline_value.is_finite() || self.baseline_value <= 0.0 {
