@@ -29,6 +29,7 @@ steps:
         test: {make: test}
         web-short: {make: test-web ROWS=short}
         hosts-short: {make: test-hosts ROWS=short}
+        runners-short: {make: test-runners ROWS=short}
         fleet-short: {make: test-fleet ROWS=short}
         scores-short: {make: test-scores ROWS=short}
         docker-short: {make: test-docker ROWS=short}

@@ -48,6 +48,8 @@ async fn the_documented_metrics_are_exactly_the_exported_ones() {
     .await;
     let documented: BTreeSet<_> = METRICS
         .iter()
+        // This fleet has no repository.
+        .filter(|metric| metric.labels.iter().all(|(name, _)| *name != "repository"))
         .map(|metric| {
             let kind = match metric.kind {
                 MetricKind::Counter => "counter",
