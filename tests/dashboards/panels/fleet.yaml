@@ -153,7 +153,7 @@ rows:
           "{{cause}}": 60 * sum by (cause) (rate(longshore_sandboxes_ended_total[$r]))
   Do the jobs of Actions workflows get runners?:
     - - title: Queued jobs
-        about: "`longshore repo show` says why a job waits."
+        about: The page of a repository says why each of its jobs waits.
         unit: short
         queries:
           jobs: sum(leader(longshore_runner_jobs_queued)) or vector(0)
