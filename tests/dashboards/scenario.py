@@ -75,14 +75,18 @@ class Scenario:
         for name in BATCH_WORKERS:
             self.fleet.add_worker(name, 600, *IDLE)
         self.prometheus.until('longshore_pool_slots{pool="batch", state="free"} == 1200')
-        steps = [{"name": f"job-{number}", "run": "true"} for number in range(1_100)]
+        steps = [{"name": f"job-{number}", "run": "true", "approval": True} for number in range(1_100)]
+        # No job is sent until a worker has resolved the run's image (P24), so one step runs before the alarm.
+        steps.append({"name": "first", "run": "true"})
+        run = self.fleet.cli("submit", pipeline_file(self.fleet.home / "batch.json", "batch", steps))
+        self.prometheus.until('longshore_pool_start_seconds_count{pool="batch"} > 0')
         with self.episode("memory alarm", stretch=60) as episode:
             rabbitmqctl("set_vm_memory_high_watermark", "absolute", "1MB")
             self.prometheus.until("rabbitmq_alarms_memory_used_watermark == 1")
             # No worker may run these jobs. While the broker has an alarm, no lease expires (P8).
             for name in BATCH_WORKERS:
                 self.fleet.workers.pop(name).process.kill()
-            run = self.fleet.cli("submit", pipeline_file(self.fleet.home / "batch.json", "batch", steps))
+            self.fleet.cli("approve", run, "job-*")
             self.until_for(episode, 5, "longshore_outbox_rows", "> 1000")
 
         # The frozen leader returns as a standby, with the gauges of its worst moment.
