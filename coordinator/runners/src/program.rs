@@ -21,7 +21,7 @@ use crate::fleet::{Fleet, as_root, script};
 use crate::layers::{Layer, key_of};
 use crate::profile::Profile;
 
-/// After this time a layer is made anew, with the warm layers above it. That picks up an image whose tag has moved, and
+/// After this time a layer is rebuilt, with the warm layers above it. That picks up an image whose tag has moved, and
 /// empties caches that only ever grow.
 const LIFETIME_MS: u64 = 7 * 24 * 60 * 60 * 1000;
 

@@ -30,7 +30,7 @@ new_tools() {
 cloned_actions() {
     local git
     for git in "$PWD"/act/*/.git; do
-        # A reusable workflow is cloned anew for each commit.
+        # A reusable workflow is cloned again for each commit.
         [[ $git != *@* ]] || continue
         sed -n 's|^\s*url = \([^@]*\)$|\1|p' "$git/config" >"$git/origin"
         dirname "$git"
