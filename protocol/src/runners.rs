@@ -12,7 +12,7 @@ use crate::features::Egress;
 pub struct RunnerPolicy {
     /// What a job gets, by a label in its `runs-on`.
     pub labels: BTreeMap<String, RunnerLabel>,
-    /// The label for Gitea's jobs without `runs-on`, which call reusable workflows; by default the first by name.
+    /// The label for a reusable workflow on Gitea whose file names none of the labels; by default the first by name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default: Option<String>,
     /// The URL of Gitea's runner program, or its path on the coordinator.

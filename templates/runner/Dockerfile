@@ -12,5 +12,7 @@ RUN useradd --create-home --uid 1001 --shell /bin/bash runner \
     && chown runner /usr/local/bin /usr/local/lib /usr/local/share \
     && printf '%s\n' 'runner ALL=(ALL) NOPASSWD: ALL' 'Defaults env_keep += DEBIAN_FRONTEND' >/etc/sudoers.d/runner \
     && echo 'APT::Get::Assume-Yes "true";' >/etc/apt/apt.conf.d/90assume-yes
+# By this file `actions/setup-python` chooses its download. It has none for Debian, whose libraries are a little newer.
+RUN [ -e /etc/lsb-release ] || echo DISTRIB_RELEASE=24.04 >/etc/lsb-release
 ENV DEBIAN_FRONTEND=noninteractive LANG=C.UTF-8 PIP_BREAK_SYSTEM_PACKAGES=1 PATH=/home/runner/.local/bin:$PATH
 USER runner

@@ -140,18 +140,41 @@ def test_services_a_container_and_docker_build(fleet, app):
         action("checkout"),
         "curl --fail --retry 9 --retry-connrefused http://web/passwd",
         'docker build --tag made . && docker run --volume "$PWD:/src" made cmp /README /src/README',
-        action("save", name="key", path="README"),
-        action("restore", name="key", path="README"),
-        "test ${{ steps.restore.outputs.result }} = key",
+        'echo "$PWD/README" >path',
+        action("save", name="key", path="path"),
     ]
     inside = job({"run": "test ! -e /usr/bin/node", "shell": "sh"}, container=BUSYBOX)
     files = {"Dockerfile": f"FROM {BUSYBOX}\nCOPY README /"}
     app.passes(files | workflow(build=job(*steps, services=services), inside=inside))
+    fleet.await_rest()
+    # Like a virtual environment, the cached file has the path of the earlier workspace.
+    app.passes(workflow(again=job(action("checkout"), action("restore", name="key", path="path"), "cat $(cat path)")))
 
     app.ended(app.push(workflow(hog=job("python -c 'b\"x\" * 2**31'"))))
     assert "ran out of memory" in page_of(fleet, app, "container")
 
 
-def test_a_job_that_calls_a_reusable_workflow_gets_the_default_label(app):
-    called = {".github/workflows/called.yaml": {"on": "workflow_call", "jobs": {"inner": job("echo $((6 * 7))nd")}}}
-    assert "42nd" in app.passes(called | workflow(a={"uses": "./.github/workflows/called.yaml"}))["a"]["log"]
+def test_a_reusable_workflow_gets_the_label_that_it_names(gitea, fleet, app, tmp_path):
+    def called(name, on):
+        trigger = {"workflow_call": {"inputs": {"size": {"type": "string"}}}}
+        return {f".github/workflows/{name}.yaml": {"on": trigger, "jobs": {"inner": job("df -m /dev/shm", on=on)}}}
+
+    fleet.set_labels(tiny={"memory": "500MiB"}, wide={"memory": "1500MiB"})
+    shared = App(gitea, tmp_path, gitea.user("library"))
+    shared.push(called("far", "${{ inputs.size }}"))
+    far = {"uses": f"{shared.name}/.github/workflows/far.yaml@main", "with": {"size": "wide"}}
+    calls = workflow(a={"uses": "./.github/workflows/near.yaml"}, b=far, c=job("df -m /dev/shm"))
+    jobs = app.passes(called("near", "tiny") | calls)
+    # /dev/shm has half of a label's memory.
+    for name, megabytes in {"a": 250, "b": 750, "c": 512}.items():
+        assert f" {megabytes} " in jobs[name]["log"]
+
+
+def test_a_cancelled_job_runs_its_cleanup_steps(fleet, app, tmp_path):
+    with Files(tmp_path) as server:
+        cleanup = {"if": "always()", "run": f"curl {server.url}/cleanup"}
+        app.push(workflow(long=job(f"curl {server.url}/begun; sleep 1000", f"curl {server.url}/next", cleanup)))
+        until("the job has begun", lambda: server.asked)
+        app.push(workflow(other=job("true", on="windows")))
+        until("the sandbox is gone", lambda: not containers(), seconds=45)
+        assert server.asked == ["/begun", "/cleanup"]

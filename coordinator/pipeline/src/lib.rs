@@ -26,6 +26,7 @@
 
 #![deny(clippy::disallowed_methods)] // pure: see clippy.toml
 
+mod actions_workflow;
 mod budget;
 pub mod compose;
 mod deferred;
@@ -62,6 +63,7 @@ mod units;
 mod validate;
 mod warnings;
 
+pub use actions_workflow::{WorkflowJob, workflow_jobs};
 pub use deferred::{Axis, ComputedMatrix, Deferred, Known, Part, Template};
 pub use diagnostic::{Diagnostic, PipelineErrors};
 pub use features::pull::pull_policy;

@@ -18,6 +18,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use crate::callers::Callers;
 use crate::error::{Result, RunnerError};
 use crate::fleet::{Fleet, backoff};
 use crate::profile::Profile;
@@ -55,6 +56,7 @@ pub(crate) struct Dispatcher {
     hints: Arc<Notify>,
     runners: Vec<Running>,
     failures: BTreeMap<RunsOn, Failure>,
+    callers: Callers,
     report: Report,
     /// How many requests the last list took.
     requests: u32,
@@ -82,6 +84,7 @@ impl Dispatcher {
             report: Report::new(&stored.repository),
             runners: Vec::new(),
             failures: BTreeMap::new(),
+            callers: Callers::default(),
             requests: 1,
             listed_at: Instant::now(),
             stored,
@@ -124,12 +127,8 @@ impl Dispatcher {
         self.listed_at = Instant::now();
         self.tell_jobs(&jobs);
         let (mut queues, has_news) = self.take_in(&jobs);
-        if self.stored.repository.forge == ForgeKind::Gitea
-            && let Some(default) = policy.default.as_ref().or(policy.labels.keys().next())
-            && let Some(unlabelled) = queues.remove(&Vec::new())
-        {
-            queues.entry(vec![default.clone()]).or_default().extend(unlabelled);
-        }
+        let is_gitea = self.stored.repository.forge == ForgeKind::Gitea;
+        let turn = if is_gitea { self.callers.assign(&forge, &policy, &mut queues).await } else { None };
         self.failures.retain(|runs_on, _| queues.contains_key(runs_on));
         if has_news {
             // The new job may be that of the first fork.
@@ -139,12 +138,16 @@ impl Dispatcher {
         let mut served = Vec::new();
         for (runs_on, queue) in queues {
             let profile = Profile::of(&policy, &self.stored.repository, takes_forks, &runs_on);
-            let stages = self.balance(&runs_on, profile.as_ref(), queue.len());
+            let allowed = turn.as_ref().map_or(usize::MAX, |it| if it.runs_on == runs_on { it.runners_max } else { 0 });
+            let stages = self.balance(&runs_on, profile.as_ref().filter(|_| allowed > 0), queue.len().min(allowed));
             let failure = self.failures.get(&runs_on).map(|it| it.reason.as_str());
             for (position, job) in queue.into_iter().enumerate() {
                 let job = report::summary(job, self.shared.sightings.lock()[&job.id].first_ms);
                 served.extend(profile.as_ref().map(|_| job.queued_at_ms));
                 let reason = match &profile {
+                    Some(_) if position >= allowed => {
+                        "a reusable workflow for another label must start first".to_owned()
+                    }
                     Some(profile) => report::reason(profile, stages.get(position).copied(), failure),
                     None => report::no_label(&policy, &runs_on),
                 };

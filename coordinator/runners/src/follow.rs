@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::command::TAG;
 use crate::error::{Result, RunnerError};
-use crate::fleet::{PAUSE, retrying};
+use crate::fleet::{PAUSE, retrying, script};
 use crate::runner::{Record, Records, Runner, Stage};
 use crate::{report, warm};
 
@@ -38,7 +38,15 @@ const REMOVAL_MAX: Duration = Duration::from_hours(24);
 /// Git hosts keep logs for 90 days by default.
 const JOB_KEEP_MS: u64 = 90 * 24 * 60 * 60 * 1000;
 
+/// How long the cleanup steps of a cancelled job may take, as on GitHub.
+const CLEANUP_MAX: Duration = Duration::from_mins(5);
+
+/// How long Gitea may take to assign a job that a runner has asked for.
+const ASSIGNMENT_LAG: Duration = Duration::from_secs(5);
+
 const SIGTERM: u8 = 15;
+const SIGCONT: u8 = 18;
+const SIGSTOP: u8 = 19;
 
 impl Runner {
     /// Fails if the runner has ended by itself without a job.
@@ -72,7 +80,7 @@ impl Runner {
             biased;
             output = retrying(Duration::MAX, || self.await_program(sandbox)) => output.unwrap_or_else(|it| it.to_string()),
             () = self.retire(sandbox, id) => return Ok(None),
-            () = self.watch_job(record, id) => String::new(),
+            () = self.watch_job(sandbox, record, id) => String::new(),
         };
         *self.stage.lock() = Stage::Ending;
         let Some(job) = retrying(OUTAGE_MAX, || self.result(record, id)).await? else {
@@ -115,17 +123,19 @@ impl Runner {
 
     /// Stops an unwanted runner without harming a job that has just arrived. Returns when the sandbox can go.
     async fn retire(&self, sandbox: &Arc<Sandbox>, id: u64) {
+        // The previous leader may have ended between the two signals below.
+        self.signal_gitea_runner(sandbox, SIGCONT).await;
         self.unwanted.cancelled().await;
-        if !self.profile.is_github() {
-            let stop =
-                Call::SignalAlone { process: Which::Tag(TAG.to_owned()), signal: SIGTERM, only_if_handled: false };
-            drop(self.shared.fleet.sandboxes.call(&Arc::clone(sandbox).into(), &stop).await);
-            sleep(JOB_CHECK).await;
-        }
         while !self.has_job() {
+            // Gitea would also remove a runner that has a job, so the program must not ask for one meanwhile.
+            if self.signal_gitea_runner(sandbox, SIGSTOP).await {
+                sleep(ASSIGNMENT_LAG).await;
+            }
             let forge = self.forge();
             let is_idle = forge.open_jobs().await.is_ok_and(|jobs| jobs.iter().all(|job| job.runner_id != Some(id)));
-            if is_idle && let Ok(has_existed) = forge.remove_runner(id).await {
+            let removal = if is_idle { forge.remove_runner(id).await.ok() } else { None };
+            self.signal_gitea_runner(sandbox, SIGCONT).await;
+            if let Some(has_existed) = removal {
                 // The Git host removes a runner itself when its job has ended or was cancelled.
                 return sleep(if has_existed { Duration::ZERO } else { RESULT_LAG }).await;
             }
@@ -134,8 +144,15 @@ impl Runner {
         pending::<()>().await;
     }
 
+    /// Returns whether the signal was delivered. GitHub's runner gets none.
+    async fn signal_gitea_runner(&self, sandbox: &Arc<Sandbox>, signal: u8) -> bool {
+        let call = Call::SignalAlone { process: Which::Tag(TAG.to_owned()), signal, only_if_handled: false };
+        let send = || async { Ok(self.shared.fleet.sandboxes.call(&Arc::clone(sandbox).into(), &call).await?) };
+        !self.profile.is_github() && retrying(OUTAGE_MAX, send).await.is_ok()
+    }
+
     /// Shows the runner's job on its run. Returns if the program outlives the job.
-    async fn watch_job(&self, record: &Record, id: u64) {
+    async fn watch_job(&self, sandbox: &Arc<Sandbox>, record: &Record, id: u64) {
         drop(self.job.subscribe().wait_for(Option::is_some).await);
         let Some(job) = self.job.borrow().clone() else { return };
         // This is tried again at the job's end.
@@ -146,6 +163,10 @@ impl Runner {
             let Ok(now) = self.read_again(&job, id).await else { continue };
             // At a cancel Gitea removes an ephemeral runner, which therefore never hears of it.
             if now.as_ref().is_some_and(|job| job.conclusion.as_deref() == Some("cancelled")) {
+                drop(self.shared.fleet.run(sandbox, script("touch /opt/longshore/cancelled", &[])).await);
+                if self.signal_gitea_runner(sandbox, SIGTERM).await {
+                    sleep(CLEANUP_MAX).await;
+                }
                 return;
             }
             if is_over(now) {

@@ -11,11 +11,13 @@
 //! |---|---|
 //! | `tasks` | gives each repository a dispatcher, and takes over the previous leader's runners |
 //! | `dispatcher`, `report` | keep one runner ready for each queued job; say why jobs wait |
+//! | `callers` | finds the label of a job on Gitea that calls a reusable workflow |
 //! | `start`, `follow` | start a runner; wait for its job, and clean up after it |
 //! | `layers`, `program`, `warm` | store snapshots; put the runner program and the warm directories into them |
 //! | `profile`, `command` | turn a label into a sandbox, and into the command of its runner |
 //! | `runner`, `fleet`, `error` | define what the other modules share |
 
+mod callers;
 mod command;
 mod dispatcher;
 mod error;

@@ -34,6 +34,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(30);
 const INSTALL: &str = include_str!("scripts/install.sh");
 const GIT: &str = include_str!("scripts/git.sh");
 const JOB_STARTED: &str = include_str!("scripts/job-started.sh");
+const JOB_ENDED: &str = include_str!("scripts/job-ended.sh");
+const LINK_WORKSPACES: &str = include_str!("scripts/link-workspaces.sh");
 
 /// Where the program comes from.
 #[derive(Default)]
@@ -50,7 +52,18 @@ struct Source {
 pub(crate) fn key(profile: &Profile) -> String {
     let Profile { repository, label, program, .. } = profile;
     let [pool, program] = [&label.pool, program].map(|it| it.as_deref().unwrap_or_default());
-    key_of(&[&repository.tenant, &repository.forge_id(), &label.image, pool, program, INSTALL, GIT, JOB_STARTED])
+    key_of(&[
+        &repository.tenant,
+        &repository.forge_id(),
+        &label.image,
+        pool,
+        program,
+        INSTALL,
+        GIT,
+        JOB_STARTED,
+        JOB_ENDED,
+        LINK_WORKSPACES,
+    ])
 }
 
 /// The label's image with the current program. If that cannot be had, an older program will do.
@@ -92,7 +105,9 @@ async fn install(fleet: &Fleet, profile: &Profile, source: Source, unwanted: &Ca
         fleet.run(&helper, as_root(script(directories, &[&owner]))).await?;
         fleet.upload(&helper, source.open().await?).await?;
         let kind = profile.repository.forge.to_string();
-        fleet.run(&helper, script(INSTALL, &[&kind, &source.sha256, GIT, JOB_STARTED])).await?;
+        fleet
+            .run(&helper, script(INSTALL, &[&kind, &source.sha256, GIT, JOB_STARTED, JOB_ENDED, LINK_WORKSPACES]))
+            .await?;
         Ok(fleet.sandboxes.files_of(&helper).await?)
     };
     let files = fleet.using(&helper, Box::pin(work)).await?;

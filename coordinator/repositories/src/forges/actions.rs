@@ -1,5 +1,6 @@
 //! The jobs and runners of GitHub Actions and Gitea Actions.
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use reqwest::Method;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -14,7 +15,34 @@ struct Runner {
     name: String,
 }
 
+#[derive(Deserialize)]
+struct Contents {
+    content: Option<String>,
+}
+
 impl Forge {
+    /// The text of a workflow file on Gitea, in this repository or in the one named `owner/name`.
+    pub async fn workflow_file(
+        &self,
+        repository: Option<&str>,
+        path: &str,
+        revision: &str,
+    ) -> Result<Option<String>, ForgeError> {
+        // A stranger's workflow names these, and must not steer our token to another route.
+        let is_plain =
+            |part: &str| !part.contains("..") && !part.contains(['?', '#', '%', '&', '\\', '\t', '\n', '\r']);
+        if !repository.into_iter().chain([path, revision]).all(is_plain) {
+            return Ok(None);
+        }
+        let root = repository.map_or_else(|| self.location().path(), |name| format!("/repos/{name}"));
+        let route = format!("{root}/contents/{path}?ref={revision}");
+        match self.client.call::<Contents>(Method::GET, &route, &self.token().await?, None).await {
+            Ok(file) => Ok(file.content.and_then(|it| String::from_utf8(BASE64_STANDARD.decode(it).ok()?).ok())),
+            Err(ForgeError::NotFound | ForgeError::Denied(_) | ForgeError::Unreadable(_)) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
     /// All queued and running jobs, and perhaps other jobs of their runs.
     pub async fn open_jobs(&self) -> Result<Vec<Job>, ForgeError> {
         let mut jobs = self.host.open_jobs(self).await?;

@@ -36,7 +36,8 @@ pub struct WorkflowRun {
     pub display_title: String,
     path: String,
     pub(super) head_branch: Option<String>,
-    pub(super) head_sha: String,
+    /// The commit that has the workflow.
+    pub head_sha: String,
 }
 
 /// A runner for one job. Its credentials cannot register another.

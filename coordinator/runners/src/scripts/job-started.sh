@@ -15,16 +15,6 @@ refuse_services() {
     done
 }
 
-# Gitea's runner gives each workspace a random path. A cached virtual environment or build directory has the path of
-# the job that saved it, which must lead here.
-link_workspaces() {
-    local list=/opt/longshore/cache/workspaces earlier
-    echo "$GITHUB_WORKSPACE" >>"$list"
-    while read -r earlier; do
-        [ -e "$earlier" ] || { mkdir -p "${earlier%/*}" && ln -s "$GITHUB_WORKSPACE" "$earlier"; }
-    done <"$list"
-}
-
 # GitHub's runner reads a cache of actions, but never fills it. Its log names the commits that it has downloaded.
 archive_actions() {
     local name commit markers to
@@ -42,7 +32,7 @@ archive_actions() {
 
 if [ "${GITEA_ACTIONS:-}" ]; then
     refuse_services
-    link_workspaces
+    /opt/longshore/link-workspaces
 else
     archive_actions 2>/dev/null || true
 fi

@@ -13,6 +13,9 @@ if [ "$1" = github ]; then
     # run.sh would hide the program's failures.
     exec bin/Runner.Listener run
 fi
+mkdir -p ../cache
+touch ../cache/workspaces
+chmod 666 ../cache/workspaces
 echo "$registration" >.runner
 echo "${config//@HOME@/$HOME}" >config.yaml
 exec ./runner daemon --config config.yaml
