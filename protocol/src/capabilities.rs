@@ -52,6 +52,8 @@ pub enum Capability {
     Push,
     /// The worker serves sandboxes that have services, volumes, GPUs or an entrypoint. Since 0.4.0.
     EquippedSandboxes,
+    /// The worker gives a step its share of a list of tests. Since 0.4.0.
+    Split,
     /// A capability from a later version. No worker of this version has it.
     #[serde(other)]
     Unknown,
@@ -77,6 +79,7 @@ impl Capability {
             Self::Docker => "`docker`",
             Self::Push => "`push`",
             Self::EquippedSandboxes => "a sandbox with services, volumes, GPUs or an entrypoint",
+            Self::Split => "`split`",
             Self::Unknown => "something of a later version",
         }
     }
@@ -202,7 +205,7 @@ mod tests {
         let own = Capabilities::of_this_version();
         assert_eq!(
             serde_json::to_string(&own).unwrap(),
-            r#"["transfers","features","chained_builds","rows","fresh","gpus","guards","sandboxes","reports","renamed_secrets","source_updates","pull","exchanged_layers","docker","push","equipped_sandboxes"]"#
+            r#"["transfers","features","chained_builds","rows","fresh","gpus","guards","sandboxes","reports","renamed_secrets","source_updates","pull","exchanged_layers","docker","push","equipped_sandboxes","split"]"#
         );
         assert!(own.covers(read(r#"["chained_builds"]"#)));
         assert!(!own.covers(read(r#"["chained_builds", "teleport"]"#)));

@@ -7,8 +7,8 @@
 //! the container for the next command. A [`sandbox`] runs processes on request instead of one command.
 //!
 //! This program can also run as an ordinary process: to [`probe`] or [`restart`] a service, to give a step [`docker`],
-//! or to pass the operator's CA certificates ([`authorities`]) to a service or a build. The supervisor only ever has
-//! one thread, so it can end a step even when that step has filled the process table.
+//! to [`split`] its tests, or to pass the operator's CA certificates ([`authorities`]) to a service or a build. The
+//! supervisor only ever has one thread, so it can end a step even when that step has filled the process table.
 
 mod authorities;
 mod cgroup;
@@ -35,6 +35,7 @@ mod requests;
 mod restart;
 mod ring;
 mod sandbox;
+mod split;
 mod supervisor;
 mod sys;
 mod unpack;
@@ -63,6 +64,7 @@ fn main() -> ExitCode {
     match std::env::args_os().nth(1).unwrap_or_default().to_str() {
         Some("probe") => return run_probe(&rest()),
         Some("restart") => return ExitCode::from(restart::run(&rest()).unwrap_or(EXIT_USAGE)),
+        Some("split") => return split::run(&rest()),
         Some("docker") => {
             let Err(error) = docker::serve(rest());
             eprintln!("the step's files and socket cannot be shared, which needs Linux 5.2: {error}");

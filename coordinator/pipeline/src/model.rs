@@ -264,7 +264,7 @@ impl Pipeline {
     /// Whether the pipeline uses a feature that a coordinator of 0.3.0 would ignore or misread.
     pub fn is_beyond_third_release(&self) -> bool {
         self.steps.iter().filter_map(|step| step.for_each.as_deref()).any(ForEach::is_beyond_third_release)
-            || self.steps.iter().any(|step| step.spec.features.pull.is_some())
+            || self.steps.iter().any(|step| step.spec.features.pull.is_some() || step.spec.features.split.is_some())
     }
 
     /// Whether the pipeline uses keys added in 0.3.0 that only the coordinator needs to understand.
@@ -324,7 +324,10 @@ impl PlannedStep {
     pub(super) fn text_bytes(&self) -> usize {
         let deferred = self.deferred.as_ref().and_then(|deferred| serde_json::to_vec(deferred).ok());
         let for_each = self.for_each.as_ref().and_then(|for_each| serde_json::to_vec(for_each).ok());
-        super::limits::text_bytes(&self.spec) + deferred.iter().chain(&for_each).map(Vec::len).sum::<usize>()
+        let split = self.spec.features.split.iter().flat_map(|it| it.list.iter().chain([&it.containing]));
+        super::limits::text_bytes(&self.spec)
+            + split.map(String::len).sum::<usize>()
+            + deferred.iter().chain(&for_each).map(Vec::len).sum::<usize>()
     }
 
     /// Whether the core must look at other steps' results before it runs this one.

@@ -15,6 +15,7 @@ mod secrets;
 mod services;
 mod shape;
 mod sources;
+mod split;
 mod values;
 
 use std::ops::Not;
@@ -34,6 +35,7 @@ pub use self::secrets::SecretUse;
 pub use self::services::{Probe, Service};
 pub use self::shape::Shape;
 pub use self::sources::{EarlierUpdate, TrackedSources};
+pub use self::split::Split;
 pub use self::values::{SUMMARY_BYTES_MAX, SUMMARY_VARIABLE, VALUES_BYTES_MAX, VALUES_VARIABLE};
 use crate::capabilities::{Capabilities, Capability};
 use crate::pull::PullPolicy;
@@ -49,6 +51,9 @@ pub struct Features {
     /// Patterns of the step's JUnit reports, like those of `outputs`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub junit: Vec<String>,
+    /// Set if the step runs a share of a list of tests.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub split: Option<Box<Split>>,
     /// Whether the values that the step writes to `$LONGSHORE_OUTPUT` are read.
     #[serde(skip_serializing_if = "Not::not")]
     pub values: bool,
@@ -127,6 +132,7 @@ impl Features {
             .with_if(self.egress.is_some() || self.disk_bytes.is_some() || self.shape.sudo, Capability::Guards)
             .with_if(self.has_docker(), Capability::Docker)
             .with_if(self.push.is_some(), Capability::Push)
+            .with_if(self.split.is_some(), Capability::Split)
             .with_if(!self.members().is_empty(), Capability::EquippedSandboxes)
     }
 

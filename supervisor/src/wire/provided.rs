@@ -4,6 +4,10 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+/// The path in a container at which the directory with the supervisor's binary and sockets is mounted. It is under
+/// `/dev`, the container's own tmpfs, so no commit includes the mount point.
+pub const MOUNTED_AT: &str = "/dev/longshore";
+
 /// The directory of the files that must stay out of snapshots. `/dev` is the container's own tmpfs.
 pub const PRIVATE_DIR: &str = "/dev/longshore-step";
 
@@ -48,4 +52,26 @@ pub struct CacheMount {
     pub path: String,
     /// Whether the command locks the cache exclusively, so that no other command can use it meanwhile.
     pub exclusive: bool,
+}
+
+/// Which tests a part of a step with `split` runs.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct SplitOrder {
+    /// The part's number, from 1.
+    pub part: u16,
+    /// How many parts there are.
+    pub parts: u16,
+    /// The command that prints a test on each line.
+    pub list: Vec<String>,
+    /// Only lines with this text are tests.
+    pub containing: String,
+    /// The path of a JSON list with the suite, name and milliseconds of each earlier test.
+    pub durations: Option<String>,
+}
+
+impl SplitOrder {
+    /// The words to put before the step's command.
+    pub fn wrapper(&self) -> Vec<String> {
+        vec![format!("{MOUNTED_AT}/supervisor"), "split".to_owned(), serde_json::to_string(self).expect("plain data")]
+    }
 }

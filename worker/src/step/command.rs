@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use indexmap::IndexMap;
 use longshore_engine::{CommandSpec, Entrypoint, Provided};
-use longshore_protocol::features::{SUMMARY_VARIABLE, VALUES_VARIABLE};
-use longshore_protocol::job::StepSpec;
+use longshore_protocol::features::{SUMMARY_VARIABLE, Split, VALUES_VARIABLE};
+use longshore_protocol::job::{Command, StepSpec};
 use longshore_protocol::{Attempt, Fence, RunId, StepName};
+use longshore_supervisor::wire::SplitOrder;
 
 /// P17: the margin that the supervisor's own time limit adds to a command's timeout and grace period. The margin lets
 /// the worker stop the command first, if the worker is alive.
@@ -28,7 +29,11 @@ pub(crate) struct Paths {
 pub(crate) fn of(fence: &Fence, spec: &StepSpec, entrypoint: &Entrypoint, env: Vec<(String, String)>) -> CommandSpec {
     CommandSpec {
         attempt: fence.to_string(),
-        argv: entrypoint.argv(&spec.command.argv()),
+        argv: spec
+            .features
+            .split
+            .as_deref()
+            .map_or_else(|| entrypoint.argv(&spec.command.argv()), |split| of_part(split, &spec.command)),
         env,
         workdir: spec.workdir.clone(),
         user: spec.user.clone(),
@@ -36,6 +41,18 @@ pub(crate) fn of(fence: &Fence, spec: &StepSpec, entrypoint: &Entrypoint, env: V
         lease: None,
         provided: Provided::default(),
     }
+}
+
+/// The supervisor's program appends the part's tests to the command.
+fn of_part(split: &Split, command: &Command) -> Vec<String> {
+    let Split { part, parts, list, containing, durations } = split.clone();
+    let durations = durations.map(|_| format!("/{}", Split::DURATIONS_FILE));
+    let mut argv = [SplitOrder { part, parts, list, containing, durations }.wrapper(), command.argv()].concat();
+    if let Command::Script { shell, .. } = command {
+        // A shell takes the first argument after its script as `$0`.
+        argv.extend(shell.first().cloned());
+    }
+    argv
 }
 
 /// The environment variables that Longshore and the pipeline add to those of the image. A later value replaces an

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use longshore_pipeline::{NonFinite, SnapshotRule};
 use longshore_protocol::capabilities::{Capabilities, Capability};
-use longshore_protocol::features::{Input, ROW_VARIABLE, Row};
+use longshore_protocol::features::{Input, OutputFiles, ROW_VARIABLE, Row, Split};
 use longshore_protocol::fit::MadeWith;
 use longshore_protocol::job::{Base, Handover, Job, StepSpec};
 use longshore_protocol::{RunId, Shard, WorkerId};
@@ -176,6 +176,9 @@ pub(crate) fn spec_of(run: &Run, index: usize) -> Result<StepSpec, String> {
         spec.features.inputs = evaluated.inputs.to_vec();
     }
     give_row(run, index, &mut spec);
+    if let Some(files) = spec.features.split.as_ref().and_then(|split| split.durations.clone()) {
+        spec.features.inputs.push(into_root(planned.name.clone(), files, Split::DURATIONS_FILE));
+    }
     spec.features.builds_mut().for_each(|build| build.no_cache = run.pipeline.no_cache);
     let of_parent =
         run.parent(index).into_iter().flat_map(|parent| run.planned(parent).spec.features.shape.mount_points());
@@ -196,9 +199,7 @@ pub(crate) fn spec_of(run: &Run, index: usize) -> Result<StepSpec, String> {
 fn give_row(run: &Run, index: usize, spec: &mut StepSpec) {
     let Some(open) = run.rows.row_of(index) else { return };
     let json = if let Some(files) = open.file.clone() {
-        let from = run.planned(index).name.clone();
-        let path = LARGE_ROW_FILE.to_owned();
-        spec.features.inputs.push(Input { from, files, path, target: "/".to_owned(), optional: false });
+        spec.features.inputs.push(into_root(run.planned(index).name.clone(), files, LARGE_ROW_FILE));
         spec.env.entry(ROW_VARIABLE.to_owned()).or_insert_with(|| format!("/{LARGE_ROW_FILE}"));
         "{}".to_owned()
     } else {
@@ -206,4 +207,9 @@ fn give_row(run: &Run, index: usize, spec: &mut StepSpec) {
     };
     let row = Row { key: open.row.key.clone(), repeat: open.row.repeat, json, from_snapshot: true };
     spec.features.row = Some(Box::new(row));
+}
+
+/// An input that puts one file into the container's root directory.
+fn into_root(from: longshore_protocol::StepName, files: OutputFiles, path: &str) -> Input {
+    Input { from, files, path: path.to_owned(), target: "/".to_owned(), optional: false }
 }

@@ -88,6 +88,8 @@ impl KeptRun {
                     let mounts = pipeline.steps.iter().flat_map(|step| step.spec.features.volume_mounts());
                     named.blobs.extend(mounts.filter_map(|mount| Some(mount.files.clone()?.0)));
                     named.blobs.extend(pipeline.row_blobs().map(|(hash, _)| hash.clone()));
+                    let splits = pipeline.steps.iter().flat_map(|step| &step.spec.features.split);
+                    named.blobs.extend(splits.filter_map(|split| Some(split.durations.clone()?.blob)));
                     let caches = pipeline.steps.iter().flat_map(|step| &step.spec.features.shape.caches);
                     self.cache_keys.extend(caches.map(|cache| cache.key.clone()));
                     self.built_images.extend(pipeline.builds().map(|build| build.reference(&self.summary.tenant)));

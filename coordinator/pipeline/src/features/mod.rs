@@ -13,6 +13,7 @@ pub(crate) mod reports;
 pub(crate) mod secrets;
 pub(crate) mod services;
 pub(crate) mod shape;
+pub(crate) mod split;
 
 use longshore_protocol::features::Features;
 
@@ -23,6 +24,7 @@ pub(crate) fn check(features: &Features) -> Check {
     let Features {
         outputs,
         junit,
+        split,
         values: _,
         summary: _,
         inputs,
@@ -63,5 +65,6 @@ pub(crate) fn check(features: &Features) -> Check {
     features.sidecars().try_for_each(|service| services::check_name(&service.name))?;
     push.as_deref().map_or(Ok(()), push::check)?;
     build.as_deref().map_or(Ok(()), builds::check)?;
+    split.as_deref().map_or(Ok(()), split::check)?;
     shape::check(shape)
 }

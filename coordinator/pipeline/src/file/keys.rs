@@ -24,6 +24,7 @@ use crate::features::reports::RawReports;
 use crate::features::secrets::RawSecret;
 use crate::features::services::RawService;
 use crate::features::shape::RawResources;
+use crate::features::split::RawSplit;
 use crate::model::SnapshotRule;
 use crate::normalize::normalized;
 use crate::syntax::scalars::{DurationText, Either, MAY_BE_EMPTY, Scalar, SizeText, Templated};
@@ -176,6 +177,8 @@ pub(crate) struct RawStep {
     pub(crate) outputs: Vec<String>,
     /// Files that say how each test ended. They are read even if the step fails.
     pub(crate) reports: Option<RawReports>,
+    /// Runs the step as several parts, each with a share of its tests that takes about as long as the others.
+    pub(crate) split: Option<RawSplit>,
     /// `true`, or a question: the step waits until a person approves it.
     pub(crate) approval: Option<Either<bool, String>>,
     /// Whether the run continues and can pass even if the step fails; `false` by default.

@@ -12,7 +12,8 @@ pub(super) const RUN: &str = "put shell commands under `run: |`, one per line";
 
 /// Maps other CI tools' key names to ours. Each entry holds their names (in lower case, with `_` for `-`), our key, and
 /// an optional hint.
-const OTHER_NAMES: [(&[&str], &str, Option<&str>); 32] = [
+const OTHER_NAMES: [(&[&str], &str, Option<&str>); 33] = [
+    (&["parallelism", "shards"], "split", Some("write `split: {parts: N, list: COMMAND}`")),
     (&["uses", "plugins"], "run", Some("there are no actions: an `image` brings the tools, and `run` calls them")),
     (&["stage"], "needs", Some("there are no stages: put the steps to wait for under `needs`")),
     (&["agents", "runs_on", "tags"], "pool", Some("`pool` chooses the machines, and `image` the tools")),

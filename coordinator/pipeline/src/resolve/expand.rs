@@ -5,8 +5,10 @@ use std::collections::HashMap;
 use super::matrix::{Expansion, MatrixReader};
 use super::pairing::Pairing;
 use crate::diagnostic::{Diagnostic, Diagnostics};
+use crate::features::split::PART;
 use crate::file::keys::RawStep;
 use crate::limits::STEPS_MAX;
+use crate::matrix::Values;
 use crate::normalize::comparable;
 use crate::syntax::tree::Node;
 
@@ -32,7 +34,13 @@ pub(super) fn expand(
             let parent = parent_of(at).and_then(|parent| all[parent].as_ref());
             let cases = parent.map(|parent| parent.cases.clone()).unwrap_or_default();
             let parent = Pairing::new(parent.map(|parent| parent.instances.as_slice()).unwrap_or_default());
-            let own = reader.expand(&steps[at], &nodes[at], &parent, cases, diagnostics);
+            let mut own = reader.expand(&steps[at], &nodes[at], &parent, cases, diagnostics);
+            if let Some(split) = &steps[at].split {
+                own.instances = parts_of(&own, split.parts).unwrap_or_else(|message| {
+                    diagnostics.add(Diagnostic::new(message).at(nodes[at].place("split"), "cannot be split"));
+                    Vec::new()
+                });
+            }
             count += own.instances.len();
             if count > STEPS_MAX {
                 let error = Diagnostic::new(format!("the matrices expand to more than {STEPS_MAX} steps"));
@@ -44,4 +52,15 @@ pub(super) fn expand(
         }
     }
     all.into_iter().collect()
+}
+
+/// Multiplies the finished matrix by the parts, so that no `exclude` can drop a part with its tests.
+fn parts_of(matrix: &Expansion, parts: u16) -> Result<Vec<Values>, String> {
+    if matrix.computed.is_some() || matrix.instances.iter().any(|values| values.contains_key(PART)) {
+        return Err(format!("the matrix of a step with `split` can neither be computed nor have the name `{PART}`"));
+    }
+    let with_part =
+        |values: &Values, part: u16| values.clone().into_iter().chain([(PART.to_owned(), part.to_string())]).collect();
+    let all = matrix.instances.iter().flat_map(|values| (1..=parts).map(move |part| with_part(values, part)));
+    Ok(all.take(STEPS_MAX + 1).collect())
 }

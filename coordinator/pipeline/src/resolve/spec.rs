@@ -9,8 +9,8 @@ use super::misplaced::Misplaced;
 use super::resolver::Resolver;
 use crate::deferred::Template;
 use crate::diagnostic::Diagnostic;
-use crate::features::network;
 use crate::features::shape::{self, Limits};
+use crate::features::{network, split};
 use crate::file::keys::RawStep;
 use crate::limits;
 use crate::matrix::Values;
@@ -60,8 +60,13 @@ impl Resolver<'_> {
         let (network, egress) =
             network::read(self, step.network.as_ref().or(defaults.network.as_ref()), place("network"), values)?;
         timeout.and(shape)?;
+        let command = command?;
+        let split = match &step.split {
+            Some(raw) => Some(Box::new(split::read(self, raw, node, &command, values)?)),
+            None => None,
+        };
         let spec = StepSpec {
-            command: command?,
+            command,
             env: env?,
             workdir: workdir?,
             user: user?,
@@ -73,7 +78,7 @@ impl Resolver<'_> {
             resources: own_limits.known.resources,
             network,
             pool: pool?,
-            features: Features { egress, ..features? },
+            features: Features { egress, split, ..features? },
         };
         if let Some(push) = &step.push { self.pushing(spec, push, node, values) } else { Some(spec) }
     }

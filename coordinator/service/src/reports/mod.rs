@@ -2,6 +2,7 @@
 //! flaky and slow tests across runs. Both mostly read just the start of the test lists that workers wrote, so the
 //! number of tests has little effect on their cost.
 
+mod durations;
 mod repository;
 mod run;
 

@@ -61,7 +61,7 @@ pub async fn run_tests(
     })
 }
 
-fn report_of(step: &StepView) -> Option<&TestReport> {
+pub(super) fn report_of(step: &StepView) -> Option<&TestReport> {
     step.outputs.as_ref()?.tests.as_ref()
 }
 

@@ -104,7 +104,7 @@ impl Service {
     async fn check_and_submit(
         &self,
         ticket: Ticket,
-        pipeline: Pipeline,
+        mut pipeline: Pipeline,
         pipeline_hash: String,
     ) -> Result<(bool, RunSummary), ServiceError> {
         let tenant = &ticket.tenant;
@@ -123,6 +123,7 @@ impl Service {
             self.admit(tenant, usage)?;
             self.check_policy(tenant, &pipeline, by_step).await?;
             blobs = check_blobs(self, tenant, &pipeline).await?;
+            self.add_durations(tenant, &mut pipeline).await?;
         }
         let entry = Audited { action: Action::Submit, run: Some(run), subject: pipeline.name.clone() };
         let key = ticket.key.clone();

@@ -5,11 +5,9 @@ use std::sync::Arc;
 
 use longshore_engine::WorkerSetup;
 
-use super::files::Files;
+pub(crate) use longshore_supervisor::wire::MOUNTED_AT;
 
-/// The path in a container at which the directory with the supervisor's binary and sockets is mounted. It is under
-/// `/dev`, the container's own tmpfs, so no commit includes the mount point.
-pub(crate) const MOUNTED_AT: &str = "/dev/longshore";
+use super::files::Files;
 
 /// The worker's settings for supervisors, and the supervisors' files.
 pub(super) struct Begun {

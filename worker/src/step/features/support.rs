@@ -111,6 +111,7 @@ pub(super) async fn check_host<E: Engine>(context: &Context<E>, features: &Featu
 fn needs_supervisor(features: &Features) -> Option<&'static str> {
     let needs = [
         ("sandboxes", features.sandbox.is_some()),
+        ("steps with `split`", features.split.is_some()),
         ("secrets", !features.secrets.is_empty()),
         ("services", !features.services.is_empty()),
         ("the networks `internet` and `allow`", features.egress.is_some()),

@@ -1,0 +1,79 @@
+//! `split`: runs a step as several parts, each with its share of a list of tests.
+
+use longshore_protocol::features::Split;
+use longshore_protocol::job::Command;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use crate::limits::{self, Check};
+use crate::matrix::{Values, instance_name};
+use crate::reader::Reader;
+use crate::syntax::tree::Node;
+
+/// The matrix value that tells a step's parts apart.
+pub const PART: &str = "part";
+
+/// A cached part could come from another division than the other parts. The other keys leave no command to extend.
+const EXCLUDED_KEYS: [&str; 4] = ["cache", "for_each", "push", "entrypoint"];
+
+/// In `pytest --collect-only | grep ::`, a file that cannot be imported would otherwise drop out of a passing run.
+const PIPEFAIL: &str = "(set -o pipefail) 2>/dev/null || { echo 'longshore: this shell hides failures in a pipe; \
+    filter with `split.containing`, or write `shell: [bash, -e]`' >&2; exit 2; }; set -o pipefail\n";
+
+/// How the step's tests are divided.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RawSplit {
+    /// How many steps share the tests.
+    #[schemars(range(min = 1, max = 256))]
+    pub(crate) parts: u16,
+    /// A script that prints one test, file or package on each line.
+    list: String,
+    /// Only the lines of the list that contain this text count.
+    containing: Option<String>,
+}
+
+/// `step` is the node of the step, whose command has been resolved.
+pub(crate) fn read(
+    reader: &mut impl Reader,
+    raw: &RawSplit,
+    step: &Node,
+    command: &Command,
+    values: &Values,
+) -> Option<Split> {
+    if let Some(key) = EXCLUDED_KEYS.into_iter().find(|key| step.get(key).is_some_and(|it| it.text() != "false")) {
+        return reader.check(Err(format!("a step with `split` cannot have `{key}`")), step.get(key));
+    }
+    // The coordinator finds a step's other parts by their names, and a very long name is shortened.
+    let part = values.get(PART)?;
+    if !instance_name(step.get("name")?.text(), values).ends_with(&format!("{PART}={part}]")) {
+        return reader
+            .check(Err("the matrix's values are too long for a step with `split`".to_owned()), step.get("split"));
+    }
+    let shell = match command {
+        Command::Script { script, shell } if ["$@", "$*", "${@", "${*"].iter().any(|it| script.contains(it)) => {
+            shell.clone()
+        }
+        Command::Script { .. } => {
+            let message = "every part would run all tests: pass \"$@\", which has the part's share, to the test runner";
+            return reader.check(Err(message.to_owned()), step.get("run"));
+        }
+        Command::Argv(_) => vec!["/bin/sh".to_owned(), "-e".to_owned()],
+    };
+    let list = reader.render(&raw.list, step.get("split")?.get("list"), values)?;
+    let script = if list.replace("||", "").contains('|') { format!("{PIPEFAIL}{list}") } else { list };
+    Some(Split {
+        part: part.parse().ok()?,
+        parts: raw.parts,
+        list: Command::Script { script, shell }.argv(),
+        containing: raw.containing.clone().unwrap_or_default(),
+        durations: None,
+    })
+}
+
+pub(crate) fn check(split: &Split) -> Check {
+    if !(1..=split.parts).contains(&split.part) {
+        return Err(format!("`split` has no part {} of {}", split.part, split.parts));
+    }
+    limits::command(&Command::Argv(split.list.iter().chain([&split.containing]).cloned().collect()))
+}

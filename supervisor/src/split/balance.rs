@@ -1,0 +1,102 @@
+//! Divides a list of tests into parts of about equal duration.
+//!
+//! INVARIANT: the result depends only on the set of names and on the durations, so all parts agree on it.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A list names files where a report names modules.
+const EXTENSIONS: [&str; 14] =
+    ["py", "js", "jsx", "cjs", "mjs", "ts", "tsx", "rb", "php", "java", "kt", "scala", "rs", "sh"];
+
+/// A test of an earlier run: its suite, its name and its milliseconds.
+pub(super) type Measured = (String, String, u64);
+
+/// One part's tests.
+pub(super) struct Share<'a> {
+    /// In the order of the list.
+    pub(super) names: Vec<&'a str>,
+    /// How many different names the list has, and how many of them have no duration.
+    pub(super) listed: usize,
+    pub(super) unknown: usize,
+}
+
+/// Gives each test, the longest first, to the part with the least work. `part` counts from 1.
+pub(super) fn share<'a>(listed: &[&'a str], measured: &[Measured], part: usize, parts: usize) -> Share<'a> {
+    let names: BTreeSet<&str> = listed.iter().copied().collect();
+    let known = durations(&names, measured);
+    let mean = known.values().sum::<u128>().checked_div(known.len() as u128).unwrap_or(1);
+    let longest_first: BTreeSet<_> =
+        names.iter().map(|name| (Reverse(*known.get(name).unwrap_or(&mean)), *name)).collect();
+    let mut loads: BTreeSet<(u128, usize)> = (1..=parts).map(|part| (0, part)).collect();
+    let mut own = BTreeSet::new();
+    for (Reverse(ms), name) in longest_first {
+        let Some((load, lightest)) = loads.pop_first() else { break };
+        loads.insert((load + ms, lightest));
+        own.extend((lightest == part).then_some(name));
+    }
+    let in_order = listed.iter().copied().filter(|name| own.remove(name));
+    Share { names: in_order.collect(), listed: names.len(), unknown: names.len() - known.len() }
+}
+
+/// Adds each measured test to the most specific name that covers it: the test itself, its class, file or package.
+fn durations<'a>(names: &BTreeSet<&'a str>, measured: &[Measured]) -> BTreeMap<&'a str, u128> {
+    let mut by_words = BTreeMap::new();
+    for name in names {
+        by_words.insert(words(name), *name);
+        // A report may leave out leading directories, such as src/test/java.
+        for (slash, _) in name.match_indices('/') {
+            by_words.entry(words(&name[slash..])).or_insert(*name);
+        }
+    }
+    let mut known = BTreeMap::new();
+    for (suite, test, ms) in measured {
+        let whole = [words(suite), words(test)].concat();
+        let by_prefix = (1..=whole.len()).rev().find_map(|length| by_words.get(&whole[..length]));
+        if let Some(name) = by_prefix.or_else(|| by_words.get(&words(test))) {
+            // Even a test that is reported with 0 ms takes time.
+            *known.entry(*name).or_default() += u128::from(*ms) + 1;
+        }
+    }
+    known
+}
+
+fn words(name: &str) -> Vec<&str> {
+    name.split(['/', '.', ':', '#', ' ']).filter(|word| !word.is_empty() && !EXTENSIONS.contains(word)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn listed_names_are_found_in_reports() {
+        for (listed, suite, test) in [
+            ("tests/test_a.py::TestB::test_c[1/2]", "tests.test_a.TestB", "test_c[1/2]"),
+            ("./tests/test_a.py", "tests.test_a.TestB", "test_c"),
+            ("example.org/app/db", "example.org/app/db", "TestOpen"),
+            ("src/test/java/org/PortTest.java", "org.PortTest", "opens"),
+            ("parse::tests::empty", "app", "parse::tests::empty"),
+        ] {
+            let names = [listed, "example.org/app", "tests/test_ab.py"].into();
+            assert_eq!(durations(&names, &[(suite.into(), test.into(), 9)]), [(listed, 10)].into());
+        }
+    }
+
+    #[test]
+    fn each_name_is_in_one_part_whatever_the_order_of_the_list() {
+        let mut listed = ["a", "b", "new", "c", "a", "newer"];
+        let measured =
+            [("a", 50), ("b", 5), ("c", 5), ("gone", u64::MAX)].map(|(name, ms)| (String::new(), name.into(), ms));
+        for parts in 1..8 {
+            let mut all = Vec::new();
+            for part in 1..=parts {
+                listed.rotate_left(1);
+                all.extend(share(&listed, &measured, part, parts).names);
+            }
+            all.sort_unstable();
+            assert_eq!(all, ["a", "b", "c", "new", "newer"]);
+        }
+        assert_eq!(share(&listed, &measured, 1, 2).names, ["a"]);
+    }
+}
