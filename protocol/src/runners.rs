@@ -12,7 +12,7 @@ use crate::features::Egress;
 pub struct RunnerPolicy {
     /// What a job gets, by a label in its `runs-on`.
     pub labels: BTreeMap<String, RunnerLabel>,
-    /// The label for a reusable workflow on Gitea whose file names none of the labels; by default the first by name.
+    /// The label for a job that names none of the labels, as with `runs-on: self-hosted`; by default the first by name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default: Option<String>,
     /// The URL of Gitea's runner program, or its path on the coordinator.
@@ -57,11 +57,18 @@ pub struct RunnerLabel {
 
 impl RunnerPolicy {
     /// The label that serves a `runs-on`. Case is ignored, as on GitHub.
+    ///
+    /// The Git host gives a job to any runner that has all the job's labels. So a job that names only words of `also`
+    /// is served too: otherwise it would run here whenever another job's runner happened to ask first.
     pub fn label_for(&self, runs_on: &[String]) -> Option<(&String, &RunnerLabel)> {
-        self.labels.iter().find(|(name, label)| {
+        let offering = self.labels.iter().filter(|(name, label)| {
             let is_offered =
                 |wanted: &String| label.also.iter().chain([*name]).any(|it| it.eq_ignore_ascii_case(wanted));
-            runs_on.iter().any(|it| it.eq_ignore_ascii_case(name)) && runs_on.iter().all(is_offered)
+            !runs_on.is_empty() && runs_on.iter().all(is_offered)
+        });
+        offering.min_by_key(|(name, _)| {
+            let is_named = runs_on.iter().any(|it| it.eq_ignore_ascii_case(name));
+            (!is_named, self.default.as_ref() != Some(*name))
         })
     }
 }
@@ -85,4 +92,29 @@ fn network_schema(_: &mut SchemaGenerator) -> Schema {
         "properties": { "allow": { "type": "array", "items": { "type": "string" } } },
         "required": ["allow"],
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_job_gets_the_label_that_it_names_or_else_the_default_if_that_has_all_its_words() {
+        let labels = serde_json::json!({
+            "arm": { "image": "i", "also": ["self-hosted", "arm64"] }, "big": { "image": "i" }, "small": { "image": "i" },
+        });
+        let policy: RunnerPolicy =
+            serde_json::from_value(serde_json::json!({ "labels": labels, "default": "small" })).unwrap();
+        for (runs_on, label) in [
+            ("Self-Hosted BIG", Some("big")),
+            ("self-hosted linux", Some("small")),
+            ("self-hosted arm64", Some("arm")),
+            ("self-hosted deploy", None),
+            ("big small", None),
+            ("", None),
+        ] {
+            let words: Vec<_> = runs_on.split_whitespace().map(str::to_owned).collect();
+            assert_eq!(policy.label_for(&words).map(|(name, _)| name.as_str()), label, "{runs_on}");
+        }
+    }
 }

@@ -78,6 +78,15 @@ def test_a_cancel_frees_a_sandbox_that_its_tenant_cannot_enter(fleet, app):
     fleet.shows(app, "no label matches `runs-on: [windows]`")
 
 
+def test_a_job_for_any_self_hosted_runner_is_served_unless_the_labels_leave_it_to_others(fleet, app):
+    app.passes(workflow(any=job("true", on="self-hosted")))
+    fleet.set_labels(small={"also": []})
+    commit = app.push(workflow(any=job("true", on="self-hosted"), named=job("true")))
+    until("the named job has passed", lambda: any(it["name"] == "named" and it.get("conclusion") for it in app.jobs()))
+    fleet.shows(app, "no label matches `runs-on: [self-hosted]`")
+    assert [it["name"] for it in app.jobs() if it["head_sha"] == commit and it["status"] == "queued"] == ["any"]
+
+
 def test_a_job_that_runs_out_of_memory_says_so(fleet, app):
     fleet.set_labels(small={"memory": "256MiB"})
     app.ended(app.push(workflow(hog=job("python -c 'b\"x\" * 2**30'", name="<b>hog</b>"))))
@@ -93,7 +102,7 @@ def test_a_job_that_loses_its_sandbox_says_so(fleet, app):
     assert "lost its sandbox" in page_of(fleet, app, "lost")
 
 
-def test_a_job_waits_with_a_reason_until_the_policy_is_mended(fleet, app):
+def test_a_job_waits_with_a_reason_until_the_policy_is_corrected(fleet, app):
     fleet.set_labels({"gitea": "/no/such/program"})
     commit = app.push(workflow(one=job("true")))
     fleet.shows(app, "cannot read the runner program")
