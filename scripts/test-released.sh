@@ -46,7 +46,7 @@ fails_as_planned() {
     local rc=0 output
     output=$("$@" 2>&1) || rc=$?
     [ "$rc" = 1 ]
-    grep -F 'failed{3}' <<<"$output"
+    grep -F -e 'failed{3}' -e 'exit code 3' <<<"$output"
 }
 
 # shows_the_run CLIENT

@@ -104,7 +104,10 @@ impl Coordinator {
         let topology = Topology::new(config.prefix, lease);
         let Config { core, tick, history, deliver_webhooks, strict_workers, tls, upstream, .. } = config;
         let secrets = Arc::new(config.secrets);
+        let public_url = config.repositories.as_ref().and_then(|settings| settings.public_url.clone());
+        let url = public_url.unwrap_or_else(|| own_url(listener.as_ref(), config.advertise.as_deref(), tls.is_some()));
         let driver = Shared {
+            url: url.clone(),
             broker,
             topology,
             store,
@@ -137,8 +140,6 @@ impl Coordinator {
             collector: collector.clone(),
             closing: closing.clone(),
         };
-        let public_url = config.repositories.as_ref().and_then(|settings| settings.public_url.clone());
-        let url = public_url.unwrap_or_else(|| own_url(listener.as_ref(), config.advertise.as_deref(), tls.is_some()));
         let service = Service::new(driver.store.clone(), blobs, driver.chunks.clone())
             .with_live(live)
             .with_history(driver.history.clone())

@@ -197,7 +197,7 @@ impl Printer {
                     Some(run) => tests_text(client, run, Style::detect()).await,
                     None => String::new(),
                 };
-                progress.finish(&causes, &tests)?;
+                progress.finish(&causes, &tests, &client.hosts().await)?;
             }
             Self::Json(progress) => progress.finish()?,
         }

@@ -32,7 +32,7 @@ mod terminal;
 
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::FromArgMatches as _;
 use longshore_protocol::version;
 
 use crate::cli::{Cli, Output};
@@ -45,7 +45,7 @@ fn main() -> ExitCode {
     if let Some(commit) = option_env!("BUILT_FROM_COMMIT") {
         version::set_commit(commit);
     }
-    let cli = Cli::parse();
+    let cli = Cli::from_arg_matches(&cli::command().get_matches()).unwrap_or_else(|error| error.exit());
     let json = cli.output == Output::Json;
     let exit_code = run(cli).unwrap_or_else(|failure| {
         let exit_code = failure.exit_code();

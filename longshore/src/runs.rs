@@ -1,20 +1,26 @@
 //! Finds runs: on a fleet, or in the history of this machine.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use longshore_client::{Client, Transport};
+use longshore_client::{Client, ClientError, Transport};
 use longshore_core::view::RunSummary;
 use longshore_protocol::RunId;
 use longshore_storage::history::{History, Listing, Owner};
 use longshore_storage::store::StoreError;
 use longshore_storage::store::runs::RunFilter;
+use longshore_wire::run_name::{Candidate, matching};
+use longshore_wire::workers::Hosts;
 
 use crate::cli::Remote;
 use crate::failure::Failure;
 use crate::state_dir::{StateDir, unusable};
 
-/// On a fleet, a prefix of an id is compared with this many of the newest runs.
+/// How many runs are read from a fleet to find the one that the user means.
 const SEARCHED_MAX: u32 = 1_000;
+
+/// The name of the newest run that is not a sandbox.
+const LAST: &str = "last";
 
 /// Where a command looks for runs: on a coordinator, or in this machine's state directory.
 pub(crate) enum Runs {
@@ -53,13 +59,12 @@ fn connect(address: &str, remote: &Remote) -> Result<Client, Failure> {
     Ok(Client::new(Transport::http(address, token).map_err(|error| Failure::input(error.to_string()))?))
 }
 
-/// Finds a run by its id, a unique prefix of the id, or `last`. Also returns whether the run is on a fleet or on this
-/// machine.
+/// Finds the run that the user has [named](pick). Also returns whether the run is on a fleet or on this machine.
 pub(crate) async fn find(remote: &Remote, name: &str) -> Result<(Runs, RunId), Failure> {
     let runs = Runs::open(remote)?;
     let run = match name.parse() {
         Ok(run) => run,
-        Err(_) => pick(name, &runs.ids(remote).await?)?,
+        Err(_) => runs.named(remote, name).await?,
     };
     if let Runs::OnThisMachine(state) = &runs
         && state.history().owner(run) == Owner::Up
@@ -91,23 +96,29 @@ impl Runs {
     }
 
     /// Lists runs, newest first.
-    pub(crate) async fn list(&self, limit: u32) -> Result<Vec<RunSummary>, Failure> {
+    pub(crate) async fn list(&self, filter: &RunFilter, limit: u32) -> Result<Vec<RunSummary>, Failure> {
         match self {
-            Self::OnFleet(client) => Ok(client.runs(limit).await?),
-            Self::OnThisMachine(state) => Ok(listing(state, limit).await?.runs),
+            Self::OnFleet(client) => Ok(list_on_fleet(client, filter, limit).await?),
+            Self::OnThisMachine(state) => Ok(listing(state, filter, limit).await?.runs),
         }
     }
 
-    /// Lists run ids, newest first. Runs with damaged stores are included, so that `last` never silently means an older
-    /// run.
-    async fn ids(&self, remote: &Remote) -> Result<Vec<RunId>, Failure> {
-        let Self::OnThisMachine(state) = self else {
-            return Ok(self.list(SEARCHED_MAX).await?.into_iter().map(|summary| summary.run).collect());
+    /// Runs with damaged stores count too, so that `last` never silently means an older run.
+    async fn named(&self, remote: &Remote, name: &str) -> Result<RunId, Failure> {
+        let (filter, limit) = if name == LAST {
+            (RunFilter { sandboxes: Some(false), ..RunFilter::default() }, 1)
+        } else {
+            // An id has a hyphen after eight digits, which the user may leave out.
+            let search = name.chars().take(8).collect();
+            (RunFilter { search: Some(search), ..RunFilter::default() }, SEARCHED_MAX)
         };
-        let Listing { mut runs, unreadable, .. } = listing(state, u32::MAX).await?;
+        let Self::OnThisMachine(state) = self else {
+            return pick(name, self.list(&filter, limit).await?.iter());
+        };
+        let Listing { mut runs, unreadable, .. } = listing(state, &filter, u32::MAX).await?;
         if let Some(address) = state.history().up_address() {
             // Ask `longshore up` which of its runs this token may see, and leave out the runs of other tenants.
-            let seen = connect(&address, remote)?.runs(SEARCHED_MAX).await.unwrap_or_else(|error| {
+            let seen = list_on_fleet(&connect(&address, remote)?, &filter, limit).await.unwrap_or_else(|error| {
                 tracing::warn!(%error, "the runs of `longshore up` are left out");
                 Vec::new()
             });
@@ -115,10 +126,14 @@ impl Runs {
             runs.retain(|run| seen.contains(&run.run) || state.history().owner(run.run) == Owner::Run);
         }
         // Take a damaged run's time from its id. The ids that `longshore run` creates begin with a timestamp.
-        let damaged = unreadable.into_iter().map(|run| (run.0.as_u64_pair().0 >> 16, run));
-        let mut all: Vec<_> = runs.iter().map(|run| (run.submitted_at_ms, run.run)).chain(damaged).collect();
-        all.sort_unstable_by(|a, b| b.cmp(a));
-        Ok(all.into_iter().map(|(_, run)| run).collect())
+        let damaged = unreadable.into_iter().map(|run| (run.0.as_u64_pair().0 >> 16, Candidate::from(run)));
+        let mut all: Vec<_> = runs.iter().map(|run| (run.submitted_at_ms, run.into())).chain(damaged).collect();
+        all.sort_unstable_by_key(|(at_ms, it)| Reverse((*at_ms, it.run)));
+        pick(name, all.into_iter().map(|(_, it)| it))
+    }
+
+    pub(crate) async fn hosts(&self) -> Hosts {
+        if let Self::OnFleet(client) = self { client.hosts().await } else { Hosts::local() }
     }
 
     /// A client that can read this run.
@@ -142,29 +157,50 @@ impl Runs {
     }
 }
 
-async fn listing(state: &StateDir, limit: u32) -> Result<Listing, Failure> {
-    state.history().list(&RunFilter::default(), limit).await.map_err(|error| unusable(state.root(), &error))
+async fn listing(state: &StateDir, filter: &RunFilter, limit: u32) -> Result<Listing, Failure> {
+    state.history().list(filter, limit).await.map_err(|error| unusable(state.root(), &error))
 }
 
-/// Finds a run among these by its id, a unique prefix of it, or `last`.
-pub(crate) fn pick(name: &str, newest_first: &[RunId]) -> Result<RunId, Failure> {
-    if name == "last" {
-        let last = newest_first.first().copied();
+/// The filter is applied here again, because the API takes only two labels, and older coordinators know fewer filters.
+async fn list_on_fleet(client: &Client, filter: &RunFilter, limit: u32) -> Result<Vec<RunSummary>, ClientError> {
+    let mut runs = Vec::new();
+    let mut before = None::<RunId>;
+    loop {
+        let query = [
+            ("limit", Some(before.map_or(limit, |_| SEARCHED_MAX).to_string())),
+            ("before", before.map(|run| run.to_string())),
+            ("name", filter.name.clone()),
+            ("search", filter.search.clone()),
+            ("state", filter.state.map(|state| state.word().to_owned())),
+            ("label", filter.labels.first().cloned()),
+            ("also", filter.labels.get(1).cloned()),
+            ("sandboxes", filter.sandboxes.map(|wanted| wanted.to_string())),
+        ];
+        let query: Vec<_> = query.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
+        let page = client.runs(&query).await?;
+        let room = limit as usize - runs.len();
+        runs.extend(page.runs.into_iter().filter(|run| filter.matches(run)).take(room));
+        before = page.next;
+        if before.is_none() || runs.len() == limit as usize {
+            return Ok(runs);
+        }
+    }
+}
+
+/// Finds a run among these by the beginning or the end of its id, by its commit, or as `last`.
+pub(crate) fn pick<'a>(name: &str, newest_first: impl Iterator<Item: Into<Candidate<'a>>>) -> Result<RunId, Failure> {
+    let all: Vec<Candidate<'_>> = newest_first.map(Into::into).collect();
+    if name == LAST {
+        let last = all.first().map(|it| it.run);
         return last.ok_or_else(|| Failure::input("there is no run yet").hint("start one with `longshore run FILE`"));
     }
-    let digits = name.replace('-', "").to_ascii_lowercase();
-    if digits.is_empty() {
-        return Err(unknown(name));
-    }
-    let matches = |run: &&RunId| run.0.simple().to_string().starts_with(&digits);
-    let found: Vec<&RunId> = newest_first.iter().filter(matches).collect();
-    match found[..] {
-        [run] => Ok(*run),
+    match &matching(name, &all)[..] {
+        [only] => Ok(only.run),
         [] => Err(unknown(name)),
-        [first, second, ..] => {
-            let count = found.len();
-            Err(Failure::input(format!("{name:?} matches {count} runs, {first} and {second} among them"))
-                .hint("give more of the id"))
+        several => {
+            let some: Vec<_> = several.iter().take(5).map(|it| format!("{} {}", it.run.short(), it.name)).collect();
+            Err(Failure::input(format!("{name:?} matches {} runs", several.len()))
+                .hint(format!("give the id of one: {}", some.join(", "))))
         }
     }
 }
@@ -188,13 +224,14 @@ mod tests {
             run("018f2a3b-4c5d-7000-8000-000000000002"),
             run("018f2a3a-4c5d-7000-8000-000000000001"),
         ];
-        assert_eq!(pick("last", &runs).unwrap(), runs[0]);
-        assert_eq!(pick("018f2a3a", &runs).unwrap(), runs[2]);
-        assert_eq!(pick("018F2A3A4c5d", &runs).unwrap(), runs[2]);
+        assert_eq!(pick("last", runs.into_iter()).unwrap(), runs[0]);
+        assert_eq!(pick("018f2a3a", runs.into_iter()).unwrap(), runs[2]);
+        assert_eq!(pick("018F2A3A4c5d", runs.into_iter()).unwrap(), runs[2]);
+        assert_eq!(pick(&runs[1].short(), runs.into_iter()).unwrap(), runs[1]);
         for (name, reason) in [("018f2a3b", "matches 2 runs"), ("9", "no run"), ("", "no run"), ("zz", "no run")] {
-            let failure = pick(name, &runs).unwrap_err();
+            let failure = pick(name, runs.into_iter()).unwrap_err();
             assert!(format!("{failure:?}").contains(reason), "{name}: {failure:?}");
         }
-        assert!(format!("{:?}", pick("last", &[]).unwrap_err()).contains("no run yet"));
+        assert!(format!("{:?}", pick("last", runs.into_iter().take(0)).unwrap_err()).contains("no run yet"));
     }
 }

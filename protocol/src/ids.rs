@@ -143,6 +143,11 @@ pub struct RunId(pub Uuid);
 ordered_as_number!(RunId);
 
 impl RunId {
+    /// The last eight digits, which people see and type. The first digits are a time, and so are alike in many runs.
+    pub fn short(self) -> String {
+        format!("{:08x}", self.0.as_u128() & u128::from(u32::MAX))
+    }
+
     /// A new id, ordered by time.
     pub fn new() -> Self {
         Self(crate::process::ordered_id())

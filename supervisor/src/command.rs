@@ -331,6 +331,12 @@ impl Command {
             }
             self.enforce_deadlines(now_ms);
             let is_killed = self.killed;
+            if let Some(sandbox) = &mut self.sandbox {
+                let by_ms = if is_killed || sandbox.is_over(now_ms) { u64::MAX } else { now_ms };
+                for (line, at_ms) in sandbox.take_log(by_ms) {
+                    self.sources[0].ring.push(line.as_bytes(), at_ms);
+                }
+            }
             let Some(sandbox) = self.sandbox.take_if(|sandbox| is_killed || sandbox.is_over(now_ms)) else { return };
             self.main_status = Some(if is_killed { Status::Signal(KILL) } else { Status::Code(sandbox.exit_code) });
             self.ran_ms = now_ms.saturating_sub(self.started_ms);

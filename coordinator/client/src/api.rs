@@ -23,7 +23,7 @@ use longshore_wire::runs::{RepeatRequest, RetryRequest, RunList, StepList, Submi
 use longshore_wire::secrets::{SecretInfo, SecretList};
 use longshore_wire::tokens::TokenInfo;
 use longshore_wire::tokens::{NewToken, TokenList, TokenRequest};
-use longshore_wire::workers::{FleetCapabilities, WorkerList};
+use longshore_wire::workers::{FleetCapabilities, Hosts, WorkerList};
 use reqwest::{Method, StatusCode};
 use serde::de::DeserializeOwned;
 use tokio::fs::File;
@@ -92,10 +92,10 @@ impl Client {
         }
     }
 
-    /// Lists runs, newest first.
-    pub async fn runs(&self, limit: u32) -> Result<Vec<RunSummary>, ClientError> {
-        let RunList { runs, .. } = self.get(format!("/v1/runs?limit={limit}")).await?;
-        Ok(runs)
+    /// Reads one page of runs, newest first. An older coordinator ignores the parameters that it does not know.
+    pub async fn runs(&self, query: &[(&str, String)]) -> Result<RunList, ClientError> {
+        let query: Vec<_> = query.iter().map(|(key, value)| format!("{key}={}", percent_encoded(value))).collect();
+        self.get(format!("/v1/runs?{}", query.join("&"))).await
     }
 
     /// A run with its steps.
@@ -204,6 +204,11 @@ impl Client {
     /// Every worker that the coordinator knows.
     pub async fn workers(&self) -> Result<Vec<WorkerView>, ClientError> {
         Ok(self.worker_list().await?.workers)
+    }
+
+    /// The names of the workers' hosts. If they cannot be read, workers keep their ids.
+    pub async fn hosts(&self) -> Hosts {
+        Hosts::of(&self.workers().await.unwrap_or_default())
     }
 
     /// Like [`workers`](Self::workers), but includes the fields that describe the whole fleet.

@@ -17,6 +17,7 @@ mod results;
 pub mod sandboxes;
 pub mod stream;
 mod transport;
+mod webhooks;
 
 pub use api::{Client, LogQuery};
 pub use error::ClientError;

@@ -5,6 +5,7 @@ pub mod accounts;
 pub mod equipment;
 pub mod random;
 pub mod repositories;
+pub mod sandbox_summary;
 pub mod sandboxes;
 pub mod secrets;
 pub mod webhooks;

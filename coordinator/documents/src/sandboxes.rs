@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use longshore_core::journal::Millis;
-use longshore_protocol::WorkerId;
 use longshore_protocol::capacity::millicpus;
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::features::KeptFiles;
 use longshore_protocol::link::Reach;
+use longshore_protocol::{RunId, WorkerId};
 use longshore_storage::store::documents::{Collection, Kind};
 use longshore_storage::store::{Store, StoreError};
 use longshore_supervisor::calls::Settings;
@@ -72,6 +72,8 @@ pub struct Record {
     pub lost_processes: bool,
     /// Whether the programs of a new sandbox are still being started, so that no client has its id yet.
     pub is_starting: bool,
+    /// The runs of the sandbox's former containers, oldest first.
+    pub former_runs: Vec<RunId>,
     /// Whether the sandbox is running, paused or ended.
     pub state: SandboxState,
 }
@@ -213,7 +215,7 @@ pub enum Ending {
 }
 
 /// The simplified [`SandboxState`] that users see.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Phase {
     /// The sandbox accepts commands.
@@ -341,6 +343,8 @@ struct RecordJson {
     lost_processes: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_starting: bool,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    former_runs: Vec<RunId>,
     state: StateJson,
 }
 
@@ -378,6 +382,7 @@ impl From<RecordJson> for Record {
             retention_ms: record.retention_ms,
             lost_processes: record.lost_processes,
             is_starting: record.is_starting,
+            former_runs: record.former_runs,
             state,
         }
     }
@@ -408,6 +413,7 @@ impl From<Record> for RecordJson {
             retention_ms: record.retention_ms,
             lost_processes: record.lost_processes,
             is_starting: record.is_starting,
+            former_runs: record.former_runs,
             until_ms,
             state,
         }

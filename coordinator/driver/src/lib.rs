@@ -93,6 +93,8 @@ pub struct Shared {
     pub tick: Duration,
     /// How long a worker's lease lasts without a heartbeat.
     pub lease: Duration,
+    /// The address of the web UI, for the links in messages.
+    pub url: String,
     /// Whether webhook deliveries are sent. If not, they stay in their queues.
     pub deliver_webhooks: bool,
     /// Whether only workers with a pass get secrets and blobs, and only for their own attempts (P33). A pass records

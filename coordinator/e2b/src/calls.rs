@@ -29,7 +29,10 @@ pub(crate) async fn call(
     body: Bytes,
 ) -> Result<Response, Refusal> {
     let sandbox = sandboxes.find_target(Some(&by.own_tenant()?), &id).await?;
-    let call: Call = parse(&body)?;
+    let mut call: Call = parse(&body)?;
+    if let Call::Start(start) = &mut call {
+        start.logged_max = sandboxes.logged_max(&sandbox);
+    }
     if matches!(call, Call::Live { .. } | Call::Pause | Call::Hold) {
         return Err(Refusal::invalid("only the coordinator may make this call"));
     }

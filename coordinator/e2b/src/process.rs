@@ -86,7 +86,9 @@ pub(crate) async fn serve(inside: Inside, name: &str, rpc: Rpc) -> Result<Respon
             let input = stdin != Some(false);
             let terminal = size;
             let timeout_ms = rpc.timeout_ms;
-            let start = Start { argv, env, user, workdir, tag, input, terminal, timeout_ms, ..Start::default() };
+            let logged_max = sandboxes.logged_max(&sandbox);
+            let start =
+                Start { argv, env, user, workdir, tag, input, terminal, timeout_ms, logged_max, ..Start::default() };
             // Set no timeout on the stream. The supervisor kills the command when its timeout expires, and that ends
             // the stream too.
             return Ok(follow(sandboxes.start(sandbox, start).await, None));

@@ -32,8 +32,9 @@ pub async fn forward(State(forwarder): State<Option<Forwarder>>, request: Reques
         // With `--strict-workers`, forward downloads, because only the leader knows which blobs a worker is allowed to
         // read.
         path if path.starts_with("/v1/blobs/") => service.strict_workers && request.method() == Method::GET,
-        // Forward a step's page in the web UI, because only the leader knows the step's position in the queue.
-        path if path.starts_with("/runs/") && path.contains("/steps/") => true,
+        // Forward these pages of the web UI, because only the leader knows a step's position in the queue, and the
+        // names of the workers' hosts.
+        path if path.starts_with("/runs/") || path.starts_with("/sandboxes") => true,
         _ => !request.method().is_safe(),
     };
     if !needs_leader || request.extensions().get::<AnswerHere>().is_some() || request.headers().contains_key(FORWARDED)

@@ -46,6 +46,11 @@ pub enum Output {
 }
 
 impl Sandboxes {
+    /// The [`Start::logged_max`] of a client's command. Only the main container writes into the sandbox's log.
+    pub fn logged_max(&self, target: &Target) -> Option<u32> {
+        (self.config.history > 0 && target.service.is_none()).then_some(self.config.history)
+    }
+
     /// Starts a process and follows its output. An idempotency key keeps retries from starting the process twice.
     pub async fn start(self: &Arc<Self>, sandbox: Target, start: Start) -> Result<Following, SandboxError> {
         self.follow(sandbox, &Call::Start(Start { key: random(), ..start })).await

@@ -15,6 +15,8 @@ pub struct SandboxConfig {
     pub overcommit: u32,
     /// How many containers are started in advance for each template that is in use.
     pub spares: u32,
+    /// How many of its client's commands a sandbox's log records.
+    pub history: u32,
     /// If set, the host names `api.DOMAIN` and `PORT-ID.DOMAIN` are served too.
     pub domain: Option<String>,
 }

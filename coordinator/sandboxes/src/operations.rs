@@ -125,6 +125,7 @@ impl Sandboxes {
                 on_timeout,
                 retention_ms,
                 lost_processes: false,
+                former_runs: Vec::new(),
                 is_starting: template.service.is_some()
                     || template.setup.is_some()
                     || launch.container.equipment.may_have_programs(),

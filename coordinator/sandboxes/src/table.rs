@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
+use longshore_documents::sandbox_summary::PastSandboxes;
 use longshore_documents::sandboxes::{Phase, Record, SandboxRecords};
 use longshore_driver::clock_jumps::ClockReading;
 use longshore_driver::leadership::Term;
@@ -20,6 +21,9 @@ use crate::{SandboxError, Sandboxes};
 
 /// How long a request waits for this node to lead and load the records. A failover takes 3 s after a leader is killed.
 const LOAD_WAIT: Duration = Duration::from_secs(8);
+
+/// A sandbox gets a new run whenever it resumes from its files.
+const FORMER_RUNS_MAX: usize = 10;
 
 #[derive(Default)]
 pub(crate) struct Table {
@@ -187,10 +191,15 @@ impl Sandboxes {
     pub(crate) async fn update(
         &self,
         sandbox: &Sandbox,
-        record: Record,
+        mut record: Record,
         mut also: DocumentChanges,
     ) -> Result<(), SandboxError> {
         let clock = ClockReading::now();
+        let before = sandbox.record();
+        let left = before.place().filter(|place| record.place() != Some(place)).map(|place| place.claim.run);
+        record.former_runs = before.former_runs.iter().copied().chain(left).collect();
+        record.former_runs.drain(..record.former_runs.len().saturating_sub(FORMER_RUNS_MAX));
+        also.extend(PastSandboxes::keep(&record, wall_ms()));
         also.extend(document(&record));
         self.service.save(also).await?;
         sandbox.record.send_replace((Arc::new(record), clock));

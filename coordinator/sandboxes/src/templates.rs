@@ -165,8 +165,7 @@ impl Sandboxes {
                 // Require the scope `debug`, as a debug session does, because a step's files can contain private
                 // sources and secrets.
                 by.require(Scope::Debug)?;
-                let run =
-                    run.parse().map_err(|_| SandboxError::Invalid(format!("`{run}` is not the whole id of a run")))?;
+                let run = self.service.run_named(by, run).await?;
                 self.files_of_step(by, run, step.into()).await.map(|(image, files)| (image, Some(files)))?
             }
             None if is_base(name) => (self.config.image.clone(), None),

@@ -13,7 +13,7 @@ use crate::service::Service;
 impl Service {
     /// Creates a webhook. Its signing secret is returned only here.
     pub async fn add_webhook(&self, request: WebhookRequest) -> Result<NewWebhook, ServiceError> {
-        let WebhookRequest { url, events, tenant } = request;
+        let WebhookRequest { url, events, tenant, format } = request;
         check_url(&url).map_err(ServiceError::BadRequest)?;
         if events.is_empty() {
             return Err(ServiceError::BadRequest("a webhook needs at least one event".to_owned()));
@@ -21,7 +21,7 @@ impl Service {
         if self.list_webhooks().await?.webhooks.len() >= WEBHOOKS_MAX as usize {
             return Err(ServiceError::TooLarge(format!("a fleet can have at most {WEBHOOKS_MAX} webhooks")));
         }
-        let webhook = Webhook { id: random::hex::<6>(), url, events, tenant, created_at_ms: wall_ms() };
+        let webhook = Webhook { id: random::hex::<6>(), url, events, tenant, format, created_at_ms: wall_ms() };
         let stored = StoredWebhook { webhook, key: random::bytes() };
         self.save(Webhooks::put(&stored.webhook.id, &stored, None)).await?;
         Ok(NewWebhook { secret: stored.secret(), webhook: stored.webhook })

@@ -9,6 +9,8 @@ import { Rows } from "./rows.js";
 const OUTLINE_EVERY_MS = 1000;
 /** The limit on search matches. A user who reaches it needs a more specific search. */
 const MATCHES_MAX = 10000;
+/** A finished log with fewer lines gets a lower box. */
+const SHORT_LINES = 10;
 const TIME = new Intl.DateTimeFormat(undefined, {
   hour: "2-digit",
   minute: "2-digit",
@@ -18,6 +20,7 @@ const TIME = new Intl.DateTimeFormat(undefined, {
 });
 
 const log = document.getElementById("log");
+const isOfRun = /\/runs\/[^/]+$/.test(location.pathname);
 const form = log.querySelector("form");
 const follow = log.querySelector("[name=follow]");
 const lines = new Lines(log.dataset, redraw);
@@ -54,6 +57,7 @@ function redraw() {
     resize();
     if (follow.checked) rows.show(Number.MAX_SAFE_INTEGER, 0);
     if (lines.closed) Object.assign(follow, { checked: false, disabled: true });
+    log.classList.toggle("short", lines.closed && lines.total < SHORT_LINES);
     log.style.setProperty("--digits", String(lines.total).length);
     log.querySelector(".count").textContent = `${lines.total.toLocaleString()} ${lines.total === 1 ? "line" : "lines"}`;
     log.querySelector(".notes").textContent = [...lines.notes, aboutCopy].join("\n").trim();
@@ -199,8 +203,21 @@ function listen() {
   addEventListener("resize", redraw);
 }
 
-// Put the attempt into the URL, so that this page and links to its lines keep showing it after a newer attempt starts.
-history.replaceState(null, "", `?attempt=${log.dataset.attempt}${location.hash}`);
+/** Puts the step and the attempt into the URL, so that this page and links to its lines keep showing this log. */
+function pin() {
+  const url = new URL(location);
+  if (isOfRun) url.searchParams.set("step", log.dataset.step);
+  url.searchParams.set("attempt", log.dataset.attempt);
+  if (url.href !== location.href) history.replaceState(null, "", url);
+}
+
+// A run's own page moves on from step to step, until the user turns to one.
+if (!isOfRun) pin();
+for (const name of ["pointerdown", "keydown", "wheel"]) {
+  log.closest(".pane").addEventListener(name, ({ target }) => target.closest("[method=post]") || pin(), { passive: true });
+}
+const [steps, current] = ["#steps", "#steps [aria-current]"].map((it) => document.querySelector(it));
+if (current) steps.scrollTop = current.offsetTop - steps.clientHeight / 2;
 listen();
 await lines.load(1).catch(() => {}); // then the stream says how many there are
 follow.checked = !lines.closed;

@@ -85,8 +85,7 @@ impl Failures {
     /// Groups the failed steps of a run, keeping their order but putting allowed failures last. Steps with data rows
     /// are left out, because they have no log and their results are shown separately.
     pub(crate) async fn of_steps(service: &Service, found: &FoundRun, steps: &[&StepView]) -> Result<Self, ApiError> {
-        let is_shown = |step: &&&StepView| step.failure_allowed || Status::of_step(step).class <= Class::Infra;
-        let mut failed: Vec<_> = steps.iter().filter(|step| step.rows.is_none()).filter(is_shown).collect();
+        let mut failed: Vec<_> = steps.iter().filter(|step| is_listed(step)).collect();
         failed.sort_by_key(|step| step.failure_allowed);
         let mut kinds = Kinds::default();
         for step in failed.iter().take(STEPS_MAX) {
@@ -133,4 +132,9 @@ impl Failures {
         kinds.0.sort_by_cached_key(|_, kind| Reverse(kind.count));
         Ok(kinds.finish(counts.failed + counts.infra + counts.unscored))
     }
+}
+
+/// Whether a step is among the failures of its run.
+pub(crate) fn is_listed(step: &StepView) -> bool {
+    step.rows.is_none() && (step.failure_allowed || Status::of_step(step).class <= Class::Infra)
 }

@@ -58,9 +58,9 @@ struct Edge {
 type Before = Vec<BTreeMap<usize, bool>>;
 
 impl<'a> Graph<'a> {
-    /// Returns `None` if the graph is too large or has only one node.
+    /// Returns `None` if the graph is too large.
     pub(crate) fn of(pipeline: &Pipeline, groups: &IndexMap<&'a str, Vec<&'a StepView>>) -> Option<Self> {
-        if !(2..=NODES_MAX).contains(&groups.len()) {
+        if !(1..=NODES_MAX).contains(&groups.len()) {
             return None;
         }
         let before = without_implied(before(pipeline, groups));

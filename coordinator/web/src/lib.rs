@@ -6,16 +6,22 @@
 //! * [`runs`], [`run`], [`step`], [`rows`], [`matrix`], [`trend`], [`repositories`], [`sandboxes`], [`workers`],
 //!   [`submit`] and [`reference`] are the pages, [`session`] and [`forge_sign_in`] sign in and out, and a
 //!   [`badge`] is embedded in other sites;
+//! * a run's pages share a [`frame`], and lead to its other [`tabs`]; a log has the [`step_list`] beside it, and a
+//!   [`test_list`]; a [`row`] and a [`comparison`] show an [`answer`], and a sandbox its [`commands`];
 //! * [`progress`], [`failures`] and [`table`] are what rows and matrices have in common;
 //! * [`graph`], [`timeline`] with its [`critical_path`] and [`grid`] lay out the diagrams of a run, [`status`] names
 //!   states, [`history`] and [`usual`] compare with the past; [`summaries`] are what steps wrote as [`markdown`];
 //! * [`render`] fills the templates in `coordinator/web/templates`, [`assets`] serves the static files.
 
+mod answer;
 mod assets;
 mod badge;
+mod commands;
+mod comparison;
 mod critical_path;
 mod failures;
 mod forge_sign_in;
+mod frame;
 mod graph;
 mod grid;
 mod history;
@@ -26,6 +32,7 @@ mod progress;
 mod reference;
 mod render;
 mod repositories;
+mod row;
 mod rows;
 mod run;
 mod runs;
@@ -34,9 +41,12 @@ mod session;
 mod state;
 mod status;
 mod step;
+mod step_list;
 mod submit;
 mod summaries;
 mod table;
+mod tabs;
+mod test_list;
 mod timeline;
 mod trend;
 mod usual;
@@ -81,6 +91,7 @@ pub fn router(
         .route("/runs/{run}/retry", post(run::retry))
         .route("/runs/{run}/repeat", post(run::repeat))
         .route("/runs/{run}/history", get(trend::show))
+        .route("/runs/{run}/{tab}", get(tabs::show))
         .route("/runs/{run}/steps/{step}", get(step::show))
         .route("/runs/{run}/steps/{step}/cancel", post(step::cancel))
         .route("/runs/{run}/steps/{step}/approve", post(step::approve))
@@ -101,6 +112,7 @@ pub fn router(
         .route("/repositories/{id}/events/{event}", get(repositories::event))
         .route("/repositories/{id}/approvals", post(repositories::approve))
         .route("/sandboxes", get(sandboxes::list))
+        .route("/sandboxes/{id}", get(sandboxes::show))
         .route("/workers", get(workers::list))
         .route("/workers/{worker}/drain", post(workers::drain::<true>))
         .route("/workers/{worker}/undrain", post(workers::drain::<false>))

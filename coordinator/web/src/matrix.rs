@@ -16,13 +16,15 @@ use longshore_service::results::{Member, Order};
 use longshore_service::runs::find::FoundRun;
 use longshore_service::{Service, ServiceError};
 use longshore_storage::store::results::RowState;
+use longshore_wire::workers::Hosts;
 use serde::Serialize;
 use serde_json::json;
 
 use crate::failures::Failures;
+use crate::frame::Frame;
 use crate::grid::{Grid, label};
 use crate::progress::{Progress, durations, histogram};
-use crate::render::{Answer, page};
+use crate::render::Answer;
 use crate::table::{Asked, LINES, Line, Table, filled};
 use crate::usual::command_ms;
 
@@ -70,33 +72,30 @@ pub(crate) async fn show(
 ) -> Answer {
     let Path((run, typed)) = path?;
     let Query(asked) = asked?;
-    let found = service.run_of(&caller, run).await?;
-    let view = found.state().await?.view;
+    let frame = Frame::of(&service, &caller, run).await?;
+    let Frame { found, view, .. } = &frame;
     let groups = by_name_in_file(&view.steps);
     let name = find_name(&typed, groups.keys().copied()).ok_or(ServiceError::NotFound("step"))?;
     let steps = groups[name].as_slice();
     let cursor = filled(&asked.cursor).map_or(Ok(0), str::parse::<u32>);
     let cursor = cursor.map_err(|_| ServiceError::BadRequest("`cursor` is not a number".to_owned()))?;
-    let done = found.done || found.summary.interrupted;
-    if let Some(with_rows) = WithRows::of(&found, name, steps, usize::MAX, Some(cursor.into())).await? {
-        let shown = json!({ "run": view.summary, "done": done, "asked": asked, "with_rows": with_rows });
-        return Ok(page("grid.html", Some(&caller), &shown));
+    if let Some(with_rows) = WithRows::of(found, name, steps, usize::MAX, Some(cursor.into())).await? {
+        let shown = json!({ "asked": asked, "with_rows": with_rows });
+        return frame.page("grid.html", shown).await;
     }
     let shown = json!({
-        "run": view.summary,
-        "done": done,
         "asked": asked,
         "progress": Progress::of_matrix(name, steps).ok_or(ServiceError::NotFound("step"))?,
-        "failures": Failures::of_steps(&service, &found, steps).await?,
+        "failures": Failures::of_steps(&service, found, steps).await?,
         "histogram": histogram(&durations(steps)),
-        "table": table(steps, &asked, cursor as usize)?,
+        "table": table(steps, &asked, cursor as usize, &Hosts::of(&service.workers()))?,
     });
-    Ok(page("matrix.html", Some(&caller), &shown))
+    frame.page("matrix.html", shown).await
 }
 
 /// Builds one page of the table of a matrix's instances. All instances of a run are in memory, so the cursor is simply
 /// the number of lines to skip.
-fn table<'a>(steps: &[&'a StepView], asked: &Asked, skip: usize) -> Result<Table<'a>, ApiError> {
+fn table<'a>(steps: &[&'a StepView], asked: &Asked, skip: usize, hosts: &Hosts) -> Result<Table<'a>, ApiError> {
     let state = asked.state()?;
     let is_wanted = |(_, step): &(u64, &StepView)| {
         state.is_none_or(|state| state == RowState::of(step.outcome.as_ref().map(Verdict::of)))
@@ -113,7 +112,7 @@ fn table<'a>(steps: &[&'a StepView], asked: &Asked, skip: usize) -> Result<Table
     }
     let next = Some(skip + LINES as usize).filter(|end| *end < wanted.len());
     let lines = wanted.into_iter().skip(skip).take(LINES as usize);
-    let lines = lines.map(|(number, step)| Line::of_instance(step, number, label(&step.step)));
+    let lines = lines.map(|(number, step)| Line::of_instance(step, number, label(&step.step), hosts));
     Ok(Table::of(lines.collect(), next.map(|next| next.to_string())))
 }
 

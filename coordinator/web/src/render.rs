@@ -38,7 +38,7 @@ static TEMPLATES: LazyLock<Environment<'static>> = LazyLock::new(|| {
     all.add_filter("count", format::count);
     all.add_filter("number", format::number);
     all.add_filter("percent", format::percent);
-    all.add_filter("in_shell", in_shell);
+    all.add_filter("in_shell", format::in_shell);
     all.add_filter("encoded", encoded);
     all.add_filter("repository_id", id_of);
     all.add_filter("in_query", |text: &str| percent_encoded(text));
@@ -48,7 +48,14 @@ static TEMPLATES: LazyLock<Environment<'static>> = LazyLock::new(|| {
         "parts.html",
         "error.html",
         "runs.html",
-        "run.html",
+        "frame.html",
+        "run-rows.html",
+        "tabs.html",
+        "row.html",
+        "answers.html",
+        "comparison.html",
+        "log.html",
+        "sandbox.html",
         "pictures.html",
         "results.html",
         "rows.html",
@@ -144,12 +151,6 @@ pub(crate) async fn fill(request: Request, next: Next) -> Response {
 /// Whether the request is a browser navigation, and not a request from a program or a script.
 pub(crate) fn wants_page(headers: &HeaderMap) -> bool {
     headers.get(ACCEPT).is_some_and(|accept| accept.as_bytes().starts_with(b"text/html"))
-}
-
-/// Quotes a word for the shell, if necessary.
-fn in_shell(word: &str) -> String {
-    let is_plain = !word.is_empty() && word.chars().all(|c| c.is_alphanumeric() || "_-./:=,+@".contains(c));
-    if is_plain { word.to_owned() } else { format::shell_quoted(word) }
 }
 
 /// Percent-encodes a text as one segment of a path, or as a value in a query.

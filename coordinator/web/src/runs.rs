@@ -15,7 +15,9 @@ use longshore_service::Service;
 use longshore_service::caller::Caller;
 use longshore_service::runs::Wanted;
 use longshore_storage::store::runs::RunPhase;
+use longshore_wire::repositories::labels::REPOSITORY;
 use longshore_wire::repositories::runners::TakenJob;
+use longshore_wire::runs::SANDBOX_LABEL;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use strum::VariantArray as _;
@@ -72,6 +74,7 @@ impl<'a> Row<'a> {
 struct Pipeline<'a> {
     name: &'a str,
     tenant: &'a str,
+    repository: Option<&'a String>,
     newest: RunId,
     #[serde(flatten)]
     figures: Figures,
@@ -93,6 +96,7 @@ pub(crate) async fn list(
         search: given(&filter.search),
         name: given(&filter.name),
         label: given(&filter.label),
+        sandboxes: (!filter.label.starts_with(SANDBOX_LABEL)).then_some(false),
         ..Wanted::default()
     };
     let phase = RunPhase::VARIANTS.iter().copied().find(|phase| phase.word() == filter.state);
@@ -108,13 +112,14 @@ pub(crate) async fn list(
 
 /// Groups runs by pipeline. The pipeline that ran last comes first.
 fn pipelines(newest_first: &[RunSummary]) -> Vec<Pipeline<'_>> {
-    let mut by_name: IndexMap<(&str, &str), Vec<&RunSummary>> = IndexMap::new();
+    let mut by_name: IndexMap<_, Vec<&RunSummary>> = IndexMap::new();
     for run in newest_first {
-        by_name.entry((&run.name, &run.tenant)).or_default().push(run);
+        by_name.entry((&run.name, &run.tenant, run.labels.get(REPOSITORY))).or_default().push(run);
     }
-    let all = by_name.into_iter().take(PIPELINES_MAX).map(|((name, tenant), runs)| Pipeline {
+    let all = by_name.into_iter().take(PIPELINES_MAX).map(|((name, tenant, repository), runs)| Pipeline {
         name,
         tenant,
+        repository,
         newest: runs[0].run,
         figures: Figures::of(runs.iter().copied()),
         strip: runs.iter().take(STRIP).rev().map(|run| Status::of_run(run).class).collect(),

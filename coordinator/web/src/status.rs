@@ -3,6 +3,7 @@
 use longshore_core::view::{AttemptView, RowView, RunOutcome, RunSummary, StepPhase, StepView, Verdict};
 use longshore_protocol::Outcome;
 use longshore_storage::store::results::RowState;
+use longshore_wire::runs::is_sandbox;
 use serde::Serialize;
 
 /// The CSS class for a status. The variants are ordered by importance, and a group of steps is shown with the most
@@ -55,11 +56,12 @@ impl Status {
         match run.outcome {
             None if run.interrupted => Self::new(Class::Cancelled, "interrupted"),
             None if run.cancelling => Self::new(Class::Running, "cancelling"),
-            None => Self::new(Class::Running, "open"),
+            None => Self::new(Class::Running, "running"),
             Some(RunOutcome::Passed) => Self::new(Class::Passed, "passed"),
             Some(RunOutcome::Failed) => Self::new(Class::Failed, "failed"),
             Some(RunOutcome::TimedOut) => Self::new(Class::Failed, "timed out"),
             Some(RunOutcome::Infra) => Self::new(Class::Infra, "infra"),
+            Some(RunOutcome::Cancelled) if is_sandbox(run) => Self::new(Class::Skipped, "closed"),
             Some(RunOutcome::Cancelled) => Self::new(Class::Cancelled, "cancelled"),
         }
     }

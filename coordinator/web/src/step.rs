@@ -9,30 +9,30 @@ use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::response::{IntoResponse as _, Redirect};
 use longshore_core::journal::Millis;
-use longshore_core::view::{RowView, RunSummary, StepView};
+use longshore_core::view::{AttemptView, RowView, RunSummary, StepView};
 use longshore_http::ApiError;
-use longshore_pipeline::RowId;
 use longshore_protocol::features::OutputFiles;
 use longshore_protocol::{RunId, StepName};
 use longshore_service::caller::Caller;
-use longshore_service::reports::run_tests;
 use longshore_service::results::Member;
-use longshore_service::runs::find::FoundRun;
 use longshore_service::runs::steps::{step_definition, step_of};
 use longshore_service::{Service, ServiceError};
-use longshore_storage::store::results::Rows;
-use longshore_wire::results::record::text_of;
 use longshore_wire::tokens::Scope;
+use longshore_wire::workers::Hosts;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use crate::failures::Failures;
+use crate::frame::Frame;
 use crate::history::earlier;
 use crate::render::{Answer, encoded, page};
-use crate::rows;
 use crate::status::Status;
+use crate::step_list::StepList;
 use crate::summaries::Summaries;
 use crate::table::Asked;
+use crate::test_list::TestList;
 use crate::usual::{command_ms, is_flaky, is_slow, usual_ms};
+use crate::{row, rows};
 
 /// How many output files the step's page lists.
 const FILES_SHOWN: u32 = 20;
@@ -46,11 +46,16 @@ pub(crate) struct After {
     cursor: Option<String>,
 }
 
-/// Selects the attempt whose log is shown.
+/// Selects the log that is shown.
 #[derive(Deserialize)]
 pub(crate) struct Chosen {
     /// The attempt's number. The default is the newest attempt.
     attempt: Option<u32>,
+    /// The step, on a page whose path names none.
+    pub(crate) step: Option<StepName>,
+    /// For a row: the step to compare it with, as in [`Asked`].
+    #[serde(default)]
+    against: String,
 }
 
 #[derive(Serialize)]
@@ -74,33 +79,41 @@ pub(crate) async fn show(
 ) -> Answer {
     let Path((run, name)) = path?;
     let Query(chosen) = chosen?;
-    let found = service.run_of(&caller, run).await?;
-    let (name, step) = step_of(&found, name).await?;
-    if let Some(member) = Member::of(&found.store, run, &step) {
-        return rows::show(&service, &caller, &found, member, &step, asked?.0).await;
+    let frame = Frame::of(&service, &caller, run).await?;
+    let (name, step) = step_of(&frame.found, name).await?;
+    match Member::of(&frame.found.store, run, &step) {
+        Some(member) => rows::show(&frame, member, &step, asked?.0).await,
+        None => with_log(&frame, name, &chosen).await,
     }
-    let row = row_of(&found, &name).await?;
-    let definition = step_definition(&found, &caller, &name).await?;
-    let (step, why) = service.explain(&found, name).await?;
-    let done = found.done || found.summary.interrupted;
-    let summary = found.summary;
-    let earlier = match &row {
-        Some(row) => earlier_rows(&service, &summary, row).await?,
-        None => earlier(&service, &summary, &step.step).await?,
+}
+
+/// The page of a step without rows, or of one row.
+pub(crate) async fn with_log(frame: &Frame<'_>, name: StepName, chosen: &Chosen) -> Answer {
+    let Frame { service, caller, found, view } = frame;
+    let summary = &view.summary;
+    let definition = step_definition(found, caller, &name).await?;
+    let (step, mut why) = service.explain(found, name).await?;
+    let hosts = Hosts::of(&service.workers());
+    for sentence in why.timeline.iter_mut().map(|event| &mut event.text).chain(&mut why.now) {
+        *sentence = hosts.name_in(sentence);
+    }
+    let (earlier, row) = match row::find(found, &step.step).await? {
+        Some((member, row)) => (
+            earlier_rows(service, summary, &row).await?,
+            Some(row::describe(frame, &member, &row, &chosen.against).await?),
+        ),
+        None => (earlier(service, summary, &step.step).await?, None),
     };
-    let row = row.map(|row| {
-        let fields: Vec<_> = row.fields.iter().map(|(name, value)| (name, text_of(value))).collect();
-        json!({ "of": row.of, "key": row.key, "repeat": row.id.repeat, "fields": fields })
-    });
-    let summaries = Summaries::of(&service, slice::from_ref(&step)).await;
-    let tests = run_tests(&*found.store, &service.blobs, &summary, slice::from_ref(&step)).await?;
+    let failures = Failures::of_steps(service, found, &[&step]).await?;
+    let summaries = Summaries::of(service, slice::from_ref(&step)).await;
+    let tests = TestList::of(frame, slice::from_ref(&step)).await?;
     // The rest of the page must still render if the blob store fails.
     let files = match files_of(&step) {
         Some(files) => service.list_files(files, Some(FILES_SHOWN), None).await.ok(),
         None => None,
     };
     let usual = usual_ms(earlier.iter().map(|(_, step)| step));
-    let all = || [(&summary, &step)].into_iter().chain(earlier.iter().map(|(run, step)| (run, step)));
+    let all = || [(summary, &step)].into_iter().chain(earlier.iter().map(|(run, step)| (run, step)));
     let longest = all().filter_map(|(_, step)| command_ms(step)).max().unwrap_or(0).max(1);
     let history = all().map(|(run, step)| Past {
         run,
@@ -112,26 +125,27 @@ pub(crate) async fn show(
         is_slow: is_slow(step, usual),
     });
     let attempt = chosen.attempt.or(step.attempts.last().map(|view| view.attempt.0)).unwrap_or(1);
+    let host = |view: &AttemptView| view.worker.as_ref().map(|id| hosts.name(id.as_str()).to_owned());
+    let attempts: Vec<_> = step.attempts.iter().map(|view| (view, Status::of_attempt(view), host(view))).collect();
     let of_log = step.attempts.iter().find(|view| view.attempt.0 == attempt);
     let shown = json!({
-        "run": summary,
-        "done": done,
+        "list": row.is_none().then(|| StepList::of(&view.steps, Some(&step.step))),
+        "failures": failures,
         "step": step,
         "status": Status::of_step(&step),
         "row": row,
         "definition": definition,
-        "is_own": found.is_own,
         "why": why,
         "observed": step.attempts.last().and_then(|last| last.observed.as_ref()).map(|it| it.lists()).unwrap_or_default(),
         "tests": tests,
         "files": files,
         "summaries": summaries,
-        "attempts": step.attempts.iter().map(|view| (view, Status::of_attempt(view))).collect::<Vec<_>>(),
+        "attempts": attempts,
         "log": { "attempt": attempt, "class": of_log.map(|view| Status::of_attempt(view).class) },
         "usual_ms": usual,
         "history": history.collect::<Vec<_>>(),
     });
-    Ok(page("step.html", Some(&caller), &shown))
+    frame.page("step.html", shown).await
 }
 
 pub(crate) async fn cancel(
@@ -193,15 +207,6 @@ fn files_of(step: &StepView) -> Option<&OutputFiles> {
     step.outputs.as_ref()?.files.as_ref()
 }
 
-/// Looks up the data row with this name. Returns `None` if there is no such row.
-async fn row_of(found: &FoundRun, name: &StepName) -> Result<Option<RowView>, ApiError> {
-    let Some((of, id)) = RowId::of_name(name.as_str()) else { return Ok(None) };
-    let run = found.summary.run;
-    let member = found.store.step(run, &of).await?.and_then(|view| Member::of(&found.store, run, &view));
-    let Some(member) = member else { return Ok(None) };
-    Ok(member.row(id).await?)
-}
-
 /// Like [`earlier`], but for a data row. The row is looked up by its key, because its number can change when the data
 /// file changes.
 async fn earlier_rows(
@@ -212,8 +217,7 @@ async fn earlier_rows(
     let mut found = Vec::new();
     for (run, step) in earlier(service, run, &row.of).await? {
         if let Some(member) = service.find(run.run).await?.and_then(|it| Member::of(&it.store, run.run, &step)) {
-            let twin = member.read(Rows::WithKeys(&[&row.key], Some(row.id.repeat)), None, 1).await?.pop();
-            found.extend(twin.map(|twin| (run, twin.view)));
+            found.extend(member.twin(row).await?.map(|twin| (run, twin.view)));
         }
     }
     Ok(found)

@@ -1,8 +1,30 @@
 //! Formats durations, sizes, numbers and names for the web UI and the terminal.
 
+use longshore_protocol::Outcome;
+
+/// Says how a step has ended, as in `exit code 1`. The `Display` of an outcome is the notation of the protocol.
+pub fn outcome(outcome: &Outcome) -> String {
+    match outcome {
+        Outcome::Failed { exit } => format!("exit code {exit}"),
+        Outcome::Signaled { signal } => format!("signal {signal}"),
+        Outcome::TimedOut => "timed out".to_owned(),
+        Outcome::OomKilled => "out of memory".to_owned(),
+        Outcome::Infra { stage, reason, .. } => format!("infra ({stage}): {reason}"),
+        Outcome::Passed | Outcome::Error { .. } | Outcome::Cancelled { .. } | Outcome::Skipped { .. } => {
+            outcome.to_string()
+        }
+    }
+}
+
 /// Quotes a step's name for a shell: it may hold spaces, or the brackets of a matrix step.
 pub fn shell_quoted(name: &str) -> String {
     format!("'{}'", name.replace('\'', r"'\''"))
+}
+
+/// Quotes a word for the shell, if necessary.
+pub fn in_shell(word: &str) -> String {
+    let is_plain = !word.is_empty() && word.chars().all(|c| c.is_alphanumeric() || "_-./:=,+@".contains(c));
+    if is_plain { word.to_owned() } else { shell_quoted(word) }
 }
 
 /// Formats a duration, as in `0.4 s`, `12.3 s`, `3 min 05 s`, `1 h 02 min`.
@@ -18,16 +40,16 @@ pub fn duration(ms: u64) -> String {
     }
 }
 
-/// Formats a size, as in `512 B`, `1.4 kB`, `3.2 GB`.
+/// Formats a size in the units of pipeline files, as in `512 B`, `1.4 KiB`, `3 GiB`.
 pub fn bytes(count: u64) -> String {
-    const UNITS: [&str; 5] = ["B", "kB", "MB", "GB", "TB"];
+    const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
     let mut value = count as f64;
     let mut unit = 0;
-    while value >= 999.5 && unit + 1 < UNITS.len() {
-        value /= 1_000.0;
+    while value >= 1_023.95 && unit + 1 < UNITS.len() {
+        value /= 1_024.0;
         unit += 1;
     }
-    if unit == 0 { format!("{count} B") } else { format!("{value:.1} {}", UNITS[unit]) }
+    format!("{} {}", format!("{value:.1}").trim_end_matches(".0"), UNITS[unit])
 }
 
 /// Formats an integer with thousands separators, as in `1,234,567`.
@@ -85,7 +107,7 @@ mod tests {
 
     #[test]
     fn sizes_read_well() {
-        let cases = [(0, "0 B"), (999, "999 B"), (1_400, "1.4 kB"), (999_600, "1.0 MB"), (3_200_000_000, "3.2 GB")];
+        let cases = [(0, "0 B"), (999, "999 B"), (1_400, "1.4 KiB"), (1_048_570, "1 MiB"), (500 << 20, "500 MiB")];
         for (count, text) in cases {
             assert_eq!(bytes(count), text, "{count}");
         }

@@ -11,6 +11,7 @@ pub mod reports;
 pub mod repositories;
 pub mod results;
 pub mod retention;
+pub mod run_name;
 pub mod runs;
 pub mod sandboxes;
 pub mod secrets;

@@ -7,6 +7,8 @@ use longshore_protocol::{BlobHash, RunId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::repositories::labels::RUNNER;
+
 /// The body of `POST /v1/runs`. Sending it again with the same id and pipeline gets the same response.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SubmitRequest {
@@ -117,6 +119,11 @@ pub enum RunEvent {
 
 /// The label that marks a run as hosting a sandbox. Its value names the sandbox's template.
 pub const SANDBOX_LABEL: &str = "longshore.sandbox";
+
+/// Whether a run only hosts a sandbox. That of an Actions job counts as a run of its repository.
+pub fn is_sandbox(run: &RunSummary) -> bool {
+    run.labels.contains_key(SANDBOX_LABEL) && !run.labels.contains_key(RUNNER)
+}
 
 /// What a step was asked to do.
 #[derive(Debug, Serialize, JsonSchema)]

@@ -16,6 +16,23 @@ pub enum WebhookEvent {
     /// A step has finished, or was skipped or cancelled.
     #[serde(rename = "step.settled")]
     StepSettled,
+    /// A pipeline has failed on a repository's default branch, where it was not failing before.
+    #[serde(rename = "branch.failed")]
+    BranchFailed,
+    /// That pipeline passes again.
+    #[serde(rename = "branch.fixed")]
+    BranchFixed,
+    /// A run with rows has finished.
+    #[serde(rename = "batch.settled")]
+    BatchSettled,
+}
+
+/// What the body of a delivery looks like.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum WebhookFormat {
+    /// A message for people, as Slack's incoming webhooks take it.
+    Slack,
 }
 
 /// A receiver of events.
@@ -29,6 +46,9 @@ pub struct Webhook {
     pub events: BTreeSet<WebhookEvent>,
     /// Limits the events to this tenant's runs. By default, the webhook gets the events of all tenants.
     pub tenant: Option<String>,
+    /// By default, the body has the run as JSON.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub format: Option<WebhookFormat>,
     /// When the webhook was added, in milliseconds since the Unix epoch.
     pub created_at_ms: Millis,
 }
@@ -101,6 +121,9 @@ pub struct WebhookRequest {
     pub events: BTreeSet<WebhookEvent>,
     /// Limits the events to this tenant's runs. By default, the webhook gets the events of all tenants.
     pub tenant: Option<String>,
+    /// By default, the body has the run as JSON.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub format: Option<WebhookFormat>,
 }
 
 /// The response to `POST /v1/webhooks`.

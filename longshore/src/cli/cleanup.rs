@@ -43,7 +43,7 @@ pub(crate) struct GcArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct PinArgs {
-    /// Id of the run, a unique prefix of it, or `last`
+    /// The run: its id, its short id, its commit, or `last`
     pub(crate) run: String,
 
     #[command(flatten)]

@@ -9,7 +9,7 @@ use super::{GrantArgs, Remote};
 #[derive(Args, Debug)]
 #[command(mut_arg("host_gpus", plain_gpus))]
 pub(crate) struct RetryArgs {
-    /// Id of the run, a unique prefix of it, or `last`
+    /// The run: its id, its short id, its commit, or `last`
     #[arg(default_value = "last")]
     pub(crate) run: String,
 
@@ -52,7 +52,7 @@ pub(crate) enum Only {
 
 #[derive(Args, Debug)]
 pub(crate) struct RepeatArgs {
-    /// Id of the run, a unique prefix of it, or `last`
+    /// The run: its id, its short id, its commit, or `last`
     #[arg(default_value = "last")]
     pub(crate) run: String,
     /// Follow the new run until it finishes, and exit with its code
@@ -67,7 +67,7 @@ pub(crate) struct RepeatArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct ApproveArgs {
-    /// Id of the run, a unique prefix of it, or `last`
+    /// The run: its id, its short id, its commit, or `last`
     pub(crate) run: String,
     /// The step, all instances of this matrix step, or the steps that match a pattern with * and ?
     pub(crate) step: String,
@@ -77,7 +77,7 @@ pub(crate) struct ApproveArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct CancelArgs {
-    /// Id of the run, a unique prefix of it, or `last`
+    /// The run: its id, its short id, its commit, or `last`
     pub(crate) run: String,
 
     /// Cancel only this step, all instances of this matrix step, or the steps that match a pattern with * and ?

@@ -10,7 +10,10 @@ mod containers;
 mod control;
 mod daemons;
 mod guards;
+mod help;
 mod images;
+mod ls;
+mod project;
 mod repositories;
 mod rows;
 mod sandboxes;
@@ -32,6 +35,9 @@ pub(crate) use self::containers::{DockerApiArgs, ImagesArgs, ImagesCommand};
 pub(crate) use self::control::{ApproveArgs, CancelArgs, Only, RepeatArgs, RetryArgs};
 use self::daemons::SLOTS_MAX;
 pub(crate) use self::daemons::{CoordinatorArgs, FleetArgs, HealthArgs, LogFormat, PlaceArgs, WorkerArgs};
+pub(crate) use self::help::command;
+pub(crate) use self::ls::LsArgs;
+pub(crate) use self::project::{CompletionArgs, InitArgs, Language, WebhookArgs, WebhookCommand};
 pub(crate) use self::repositories::{AddArgs, RepoArgs, RepoCommand};
 pub(crate) use self::rows::{BatchArgs, ContainerArgs, RecordFormat, ResultsArgs, RowArgs, SelectArgs};
 pub(crate) use self::sandboxes::{ExecPlace, NewSandbox, SandboxArgs, SandboxCommand};
@@ -61,19 +67,19 @@ pub(crate) struct Cli {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Output {
-    /// Text for people
     Text,
-    /// One JSON object per line
     Json,
 }
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
+    /// Write a cached pipeline for the Python, Node, Rust or Go project in this directory
+    Init(InitArgs),
     /// Run a pipeline on this machine; needs only a Docker Engine
     Run(RunArgs),
     /// Run a command for each row of a data file, on this machine or on a fleet
     Batch(Box<BatchArgs>),
-    /// Start a coordinator, a worker and the web UI on this machine; needs only a Docker Engine
+    /// Start a coordinator, a worker and the web UI on this machine
     Up(UpArgs),
     /// Print the steps of a pipeline file without running them
     Plan(PlanArgs),
@@ -117,6 +123,10 @@ pub(crate) enum Command {
     Replay(ReplayArgs),
     /// Set, list or remove a fleet's secrets
     Secret(SecretArgs),
+    /// Send messages to a chat, or events to a program
+    Webhook(WebhookArgs),
+    /// Print the script that completes commands and flags in a shell
+    Completion(CompletionArgs),
     /// List a fleet's workers
     Workers(WorkersArgs),
     /// Let a worker finish its running steps without taking new ones
@@ -125,8 +135,7 @@ pub(crate) enum Command {
     Token(TokenArgs),
     /// Set or show who may use a fleet's pools, and what each pool allows
     Policy(PolicyArgs),
-    /// Print the audit log: who submitted, cancelled, retried or debugged runs, and who changed secrets, tokens or the
-    /// policy
+    /// Print who has started or changed runs, and who has changed the fleet's settings
     Audit(AuditArgs),
     /// List the snapshots on the hosts, and the runs that keep them
     Snapshots(SnapshotsArgs),
@@ -140,7 +149,7 @@ pub(crate) enum Command {
     Doctor(DoctorArgs),
     /// Ask a coordinator or a worker whether it is ready; for health checks
     Health(HealthArgs),
-    /// Copy a coordinator's database, blobs and logs into a directory, while the coordinator is running
+    /// Copy a coordinator's database, blobs and logs into a directory, while it runs
     Backup(BackupArgs),
     /// Replace a stopped coordinator's state with a backup, and report what was restored
     Restore(RestoreArgs),
@@ -166,8 +175,8 @@ pub(crate) struct Remote {
 /// Which pipeline, with which parameters.
 #[derive(Args, Debug)]
 pub(crate) struct PipelineArgs {
-    /// The pipeline file, YAML or JSON
-    pub(crate) file: PathBuf,
+    /// The pipeline file, YAML or JSON [default: the only one in .longshore/, or ci.yaml there]
+    pub(crate) file: Option<PathBuf>,
 
     /// Give a parameter of the pipeline a value; may be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = parameter)]
@@ -294,7 +303,7 @@ pub(crate) struct SubmitArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct WatchArgs {
-    /// Id of the run, a unique prefix of it, or `last`
+    /// The run: its id, its short id, its commit, or `last`
     #[arg(default_value = "last")]
     pub(crate) run: String,
 
@@ -305,7 +314,7 @@ pub(crate) struct WatchArgs {
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("one").args(["step", "row"]).multiple(true))]
 pub(crate) struct LogsArgs {
-    /// Id of the run, a unique prefix of it, or `last`
+    /// The run: its id, its short id, its commit, or `last`
     #[arg(default_value = "last")]
     pub(crate) run: String,
 
@@ -333,7 +342,7 @@ pub(crate) struct LogsArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct ShowArgs {
-    /// Id of the run, a unique prefix of it, or `last`
+    /// The run: its id, its short id, its commit, or `last`
     #[arg(default_value = "last")]
     pub(crate) run: String,
 
@@ -343,7 +352,7 @@ pub(crate) struct ShowArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct GetArgs {
-    /// Id of the run, a unique prefix of it, or `last`
+    /// The run: its id, its short id, its commit, or `last`
     pub(crate) run: String,
 
     /// The step, or a matrix step: each of its instances gets a directory
@@ -364,18 +373,8 @@ pub(crate) struct GetArgs {
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct LsArgs {
-    /// Maximum number of runs to list
-    #[arg(long, default_value_t = 20, value_name = "RUNS", value_parser = clap::value_parser!(u32).range(1..=1000))]
-    pub(crate) limit: u32,
-
-    #[command(flatten)]
-    pub(crate) remote: Remote,
-}
-
-#[derive(Args, Debug)]
 pub(crate) struct WhyArgs {
-    /// Id of the run, a unique prefix of it, or `last`
+    /// The run: its id, its short id, its commit, or `last`
     #[arg(default_value = "last")]
     pub(crate) run: String,
 
@@ -391,7 +390,7 @@ pub(crate) struct WhyArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct ReplayArgs {
-    /// Id of the run, a unique prefix of it, or `last` [default: all runs]
+    /// The run: its id, its short id, or `last` [default: all runs]
     pub(crate) run: Option<String>,
 
     /// Directory of a coordinator, or state directory of runs on this machine [default: your state directory]
@@ -425,12 +424,11 @@ pub(crate) struct DoctorArgs {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
     use clap::error::ErrorKind;
 
     #[test]
     fn the_command_line_is_consistent() {
-        super::Cli::command().debug_assert();
+        super::command().debug_assert();
     }
 
     /// A command in a console block must be complete. A command in a sentence may lack arguments.
@@ -441,6 +439,7 @@ mod tests {
         let pages = docs.filter(|path| path.extension().is_some_and(|end| end == "md"));
         let pages = pages.chain(["README.md", "examples/README.md"].map(|page| root.join(page)));
         let text: String = pages.map(|page| std::fs::read_to_string(page).unwrap()).collect();
+        let text = text + &super::help::EXAMPLES.replace("longshore ", "$ longshore ");
         let whole = text.lines().filter_map(|line| line.strip_prefix("$ longshore ")).map(|line| (line, true));
         let named = text.split("`longshore ").skip(1).filter_map(|rest| Some((rest.split_once('`')?.0, false)));
         let mut count = 0;
@@ -449,9 +448,9 @@ mod tests {
             let line: String =
                 line.split('\'').enumerate().map(|(n, part)| if n % 2 == 0 { part } else { "x" }).collect();
             let words = line.split_whitespace().take_while(|word| !matches!(*word, "#" | "|" | "<" | ">" | "..."));
-            let parsed = super::Cli::command().try_get_matches_from(["longshore"].into_iter().chain(words));
+            let parsed = super::command().try_get_matches_from(["longshore"].into_iter().chain(words));
             match parsed.map_err(|error| (error.kind(), error)) {
-                Ok(_) | Err((ErrorKind::DisplayVersion, _)) => count += 1,
+                Ok(_) | Err((ErrorKind::DisplayVersion | ErrorKind::DisplayHelp, _)) => count += 1,
                 Err((ErrorKind::MissingRequiredArgument, _)) if !is_whole => {}
                 Err((_, error)) => panic!("longshore {line}: {error}"),
             }

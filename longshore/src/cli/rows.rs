@@ -101,7 +101,7 @@ pub(crate) struct BatchArgs {
     #[arg(long, value_name = "N")]
     pub(crate) retry: Option<u32>,
 
-    /// Group the summary by this field of the rows, with a line for each value
+    /// Group the summary by this field of the rows, or by values.NAME
     #[arg(long, value_name = "FIELD")]
     pub(crate) by: Option<String>,
 
@@ -113,13 +113,13 @@ pub(crate) struct BatchArgs {
     #[arg(long, value_name = "NAME=VALUE", value_parser = parameter)]
     pub(crate) label: Vec<(String, String)>,
 
-    #[command(flatten, next_help_heading = "The container")]
+    #[command(flatten)]
     pub(crate) container: ContainerArgs,
 
-    #[command(flatten, next_help_heading = "Without a coordinator")]
+    #[command(flatten)]
     pub(crate) here: HereArgs,
 
-    #[command(flatten, next_help_heading = "On a fleet")]
+    #[command(flatten)]
     pub(crate) remote: Remote,
 
     /// Pool whose workers run the rows [default: default]
@@ -201,7 +201,7 @@ fn source(text: &str) -> Result<(String, String), &'static str> {
 
 #[derive(Args, Debug)]
 pub(crate) struct ResultsArgs {
-    /// Id of the run, a unique prefix of it, or `last`
+    /// The run: its id, its short id, its commit, or `last`
     #[arg(default_value = "last")]
     pub(crate) run: String,
 
@@ -212,7 +212,7 @@ pub(crate) struct ResultsArgs {
     #[arg(long, value_enum)]
     pub(crate) format: Option<RecordFormat>,
 
-    /// Group the summary by this field of the rows, with a line for each value
+    /// Group the summary by this field of the rows, or by values.NAME
     #[arg(long, value_name = "FIELD", conflicts_with = "format")]
     pub(crate) by: Option<String>,
 

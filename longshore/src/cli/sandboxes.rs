@@ -183,6 +183,10 @@ pub(crate) struct ServedArgs {
     #[arg(long, env = "LONGSHORE_SANDBOX_SPARES", value_name = "COUNT", default_value_t = 2, value_parser = clap::value_parser!(u32).range(..=64))]
     sandbox_spares: u32,
 
+    /// How many commands of each sandbox are recorded for the web UI; 0 records none
+    #[arg(long, env = "LONGSHORE_SANDBOX_HISTORY", value_name = "COMMANDS", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(..=10_000))]
+    sandbox_history: u32,
+
     /// Also serve sandboxes at api.DOMAIN and PORT-ID.DOMAIN
     #[arg(long, env = "LONGSHORE_SANDBOX_DOMAIN", value_name = "DOMAIN")]
     sandbox_domain: Option<String>,
@@ -196,6 +200,7 @@ impl ServedArgs {
             memory_bytes: self.sandbox_memory,
             overcommit: self.sandbox_overcommit,
             spares: self.sandbox_spares,
+            history: self.sandbox_history,
             domain: self.sandbox_domain.clone().filter(|domain| !domain.is_empty()),
         }
     }

@@ -139,7 +139,7 @@ pub(crate) struct DrainArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct DebugArgs {
-    /// Id of the run, a unique prefix of it, or `last`
+    /// The run: its id, its short id, its commit, or `last`
     pub(crate) run: String,
 
     /// Name of the step

@@ -14,10 +14,8 @@ use super::{results, submit};
 use crate::checkout::Local;
 use crate::cli::{BatchArgs, ContainerArgs, Output};
 use crate::failure::{EXIT_CANCELLED, Failure};
-use crate::follow::{Host, follow};
 use crate::pipeline_file;
 use crate::runs::{self, Runs};
-use crate::signals::Interrupts;
 
 /// The names of the generated steps: one runs the command for each row, and the other runs the optional preparation.
 const ROWS_STEP: &str = "batch";
@@ -30,9 +28,13 @@ pub(super) async fn run(args: BatchArgs, output: Output) -> Result<u8, Failure> 
     let code = match runs::named_fleet(&args.remote)? {
         Some(client) => {
             submit::send(&client, run, pipeline, dir).await?;
-            follow(run, Host::Fleet(&client), None, output, &mut Interrupts::catch()?).await?
+            submit::watch_or_print(&client, run, true, output).await?
         }
-        None => Box::pin(here(run, pipeline, dir, &args.here, output)).await?,
+        None => {
+            // `longshore up` also shows the runs of other processes.
+            runs::fleet_if_any(&args.remote)?.inspect(|up| submit::print_link(up, run, output));
+            Box::pin(here(run, pipeline, dir, &args.here, output)).await?
+        }
     };
     if code != EXIT_CANCELLED {
         let client = Runs::open(&args.remote)?.client(run)?;

@@ -51,7 +51,7 @@ async fn cancel_steps(client: &Client, run: RunId, wanted: &str, output: Output)
 fn state(step: &StepView) -> String {
     let name = &step.step;
     match &step.outcome {
-        Some(outcome) => format!("{name} is settled: {outcome}"),
+        Some(outcome) => format!("{name} is settled: {}", crate::render::format::outcome_text(outcome)),
         None => format!("{name} is being cancelled"),
     }
 }

@@ -1,20 +1,30 @@
 //! `longshore ls`: lists runs, newest first.
 
 use longshore_core::view::RunSummary;
+use longshore_storage::store::runs::RunFilter;
+use longshore_wire::repositories::labels::{AUTHOR, BRANCH, COMMIT, REPOSITORY, TITLE};
 
 use crate::cli::{LsArgs, Output};
 use crate::failure::Failure;
-use crate::render::format::{duration, local_time};
+use crate::render::format::{ago, duration, local_time};
+use crate::render::steps::printable_cell;
 use crate::render::style::Style;
 use crate::render::table::{Align, Table};
 use crate::render::{json, screen};
-use crate::runs::Runs;
+use crate::runs::{self, Runs};
 
 pub(super) async fn run(args: &LsArgs, output: Output) -> Result<u8, Failure> {
     let runs = Runs::open(&args.remote)?;
-    let listed = runs.list(args.limit).await?;
+    let filter = filter(args).await?;
+    let is_narrowed = args.sandboxes
+        || args.state.is_some()
+        || args.name.is_some()
+        || args.search.is_some()
+        || !filter.labels.is_empty();
+    let listed = runs.list(&filter, args.limit).await?;
     let text = match output {
         Output::Json => listed.iter().map(json::run).collect(),
+        Output::Text if listed.is_empty() && is_narrowed => "no run matches\n".to_owned(),
         Output::Text if listed.is_empty() => "no runs yet; start one with `longshore run FILE`\n".to_owned(),
         Output::Text => table(&listed, Style::detect()),
     };
@@ -29,24 +39,50 @@ pub(super) async fn run(args: &LsArgs, output: Output) -> Result<u8, Failure> {
     Ok(0)
 }
 
+async fn filter(args: &LsArgs) -> Result<RunFilter, Failure> {
+    let repository = match &args.repo {
+        Some(name) => Some(super::repo::find(&runs::fleet(&args.remote)?, name).await?.repository.label().to_owned()),
+        None => None,
+    };
+    let named = [(REPOSITORY, &repository), (BRANCH, &args.branch), (AUTHOR, &args.author)];
+    let named = named.into_iter().filter_map(|(key, value)| Some((key, value.as_deref()?)));
+    let labelled = RunFilter::labelled(named.chain(args.label.iter().map(|(key, value)| (&**key, &**value))));
+    Ok(RunFilter {
+        name: args.name.clone(),
+        search: args.search.clone(),
+        state: args.state,
+        sandboxes: Some(args.sandboxes),
+        ..labelled
+    })
+}
+
+/// Scripts cut this table into columns, so only a terminal gets short ids, relative times and commits.
 fn table(listed: &[RunSummary], style: Style) -> String {
-    let mut table = Table::new([
+    let has_commits = style.is_terminal && listed.iter().any(|run| run.labels.contains_key(COMMIT));
+    let usual = [
         ("run", Align::Left),
         ("name", Align::Left),
         ("outcome", Align::Left),
         ("steps", Align::Right),
         ("submitted", Align::Left),
         ("duration", Align::Right),
-    ]);
-    for summary in listed {
-        table.row([
-            summary.run.to_string(),
-            summary.name.clone(),
-            style.run_state(summary),
-            format!("{}/{}", summary.steps_settled, summary.steps),
-            local_time(summary.submitted_at_ms),
-            summary.took_ms().map(duration).unwrap_or_default(),
-        ]);
+    ];
+    let of_commits = [("branch", Align::Left), ("commit", Align::Left)].into_iter().filter(|_| has_commits);
+    let mut table = Table::new(usual.into_iter().chain(of_commits));
+    for run in listed {
+        let label = |key, chars_max| printable_cell(run.labels.get(key).map_or("", String::as_str), chars_max);
+        let mut cells = vec![
+            if style.is_terminal { run.run.short() } else { run.run.to_string() },
+            run.name.clone(),
+            style.run_state(run),
+            format!("{}/{}", run.steps_settled, run.steps),
+            if style.is_terminal { ago(run.submitted_at_ms) } else { local_time(run.submitted_at_ms) },
+            run.took_ms().map(duration).unwrap_or_default(),
+        ];
+        if has_commits {
+            cells.extend([label(BRANCH, 20), format!("{:.7} {}", label(COMMIT, 7), label(TITLE, 40))]);
+        }
+        table.row(cells);
     }
     table.render()
 }

@@ -6,6 +6,7 @@ mod audit;
 mod backup;
 mod batch;
 mod cancel;
+mod completion;
 mod coordinator;
 mod debug;
 mod docker;
@@ -15,6 +16,7 @@ mod gc;
 mod get;
 mod health;
 mod images;
+mod init;
 pub(crate) mod log_tail;
 mod logs;
 mod ls;
@@ -38,6 +40,7 @@ mod submit;
 mod token;
 mod up;
 mod watch;
+mod webhook;
 mod why;
 mod worker;
 mod workers;
@@ -49,6 +52,9 @@ use crate::failure::Failure;
 pub(crate) async fn run(cli: Cli) -> Result<u8, Failure> {
     let output = cli.output;
     match cli.command {
+        Command::Init(args) => init::run(&args, output),
+        Command::Completion(args) => completion::run(&args),
+        Command::Webhook(args) => webhook::run(args, output).await,
         Command::Run(args) => Box::pin(run::run(args, output)).await,
         Command::Batch(args) => Box::pin(batch::run(*args, output)).await,
         Command::Up(args) => Box::pin(up::run(args, output)).await,

@@ -66,7 +66,7 @@ fn stores(dir: &Path, run: Option<&str>) -> Result<Vec<PathBuf>, Failure> {
         found.extend(runs.iter().map(store_of));
         return Ok(found);
     };
-    match pick(name, &runs) {
+    match pick(name, runs.iter().copied()) {
         Ok(run) => Ok(vec![store_of(&run)]),
         // No local run has this name, so return the coordinators' databases, which may contain the run.
         Err(_) if !found.is_empty() => Ok(found),
@@ -78,7 +78,7 @@ async fn replay_store(replay: &Replay, run: Option<&str>, report: &mut Report) -
     let failed = |error: StoreError| Failure::infra(error.to_string());
     let runs = replay.runs().await.map_err(failed)?;
     if let Some(name) = run {
-        let run = pick(name, &runs)?;
+        let run = pick(name, runs.iter().copied())?;
         let replayed = replay.run(run).await.map_err(failed)?;
         return replayed.map_or(Ok(()), |replayed| report.print(&replayed));
     }

@@ -4,15 +4,16 @@ use std::fmt::Write as _;
 
 use longshore_client::Client;
 use longshore_core::view::{AttemptView, RunView, StepView};
-use longshore_wire::repositories::labels::REPOSITORY;
+use longshore_wire::repositories::labels::{NUMBER, REPOSITORY, TITLE};
+use longshore_wire::workers::Hosts;
 
 use super::log_tail::{NOT_READABLE, cause_lines, log_tail, tests_text};
 use crate::cli::{Output, ShowArgs};
 use crate::failure::Failure;
-use crate::render::format::{bytes, counted, duration, local_time};
+use crate::render::format::{bytes, counted, duration, local_time, outcome_text};
 use crate::render::rows::{containers_table, next_commands, rows_table};
 use crate::render::sanitize::printable;
-use crate::render::steps::{failed_steps, failure, has_log, rebuild_reason, steps_table, worker_name};
+use crate::render::steps::{failed_steps, failure, has_log, rebuild_reason, steps_table};
 use crate::render::style::{Colour, Style};
 use crate::render::table::{Align, Table};
 use crate::render::{json, screen};
@@ -32,7 +33,7 @@ pub(super) async fn run(args: &ShowArgs, output: Output) -> Result<u8, Failure> 
     }
     let style = Style::detect();
     // Print the run before its logs, which may be slow to read.
-    screen::print(page(&view, style).as_bytes())?;
+    screen::print(page(&view, &runs.hosts().await, style).as_bytes())?;
     print_failures(&client, &view, style).await?;
     screen::print(tests_text(&client, &view, style).await.as_bytes())?;
     if interrupted {
@@ -55,9 +56,11 @@ async fn print_failures(client: &Client, run: &RunView, style: Style) -> Result<
     Ok(())
 }
 
-fn page(run: &RunView, style: Style) -> String {
+fn page(run: &RunView, hosts: &Hosts, style: Style) -> String {
     let summary = &run.summary;
-    let mut text = format!("{}  {}\n", style.paint(Colour::Bold, &summary.name), summary.run);
+    let number = summary.labels.get(NUMBER).map(|number| format!(" #{number}")).unwrap_or_default();
+    let mut text = format!("{}{number}  {}\n", style.paint(Colour::Bold, &summary.name), summary.run);
+    text.extend(summary.labels.get(TITLE).map(|title| format!("{title}\n")));
     text.push_str(&style.run_state(summary));
     if let Some(took) = summary.took_ms() {
         let _ = write!(text, " in {}", duration(took));
@@ -68,18 +71,19 @@ fn page(run: &RunView, style: Style) -> String {
     }
     if let Some(repository) = summary.labels.get(REPOSITORY) {
         let _ = write!(text, "\n{repository}");
-        for (key, before) in [("branch", ""), ("tag", "tag "), ("pull_request", "#"), ("commit", ""), ("author", "by ")]
+        for (key, before) in
+            [("branch", ""), ("tag", "tag "), ("pull_request", "PR #"), ("commit", ""), ("author", "by ")]
         {
             text.extend(summary.labels.get(key).map(|value| format!("  {before}{value}")));
         }
     }
     text.push_str("\n\n");
-    text.push_str(&steps_table(run, style));
+    text.push_str(&steps_table(run, hosts, style));
     text.push_str(&rows_table(run, style));
     text.push_str(&next_commands(run, style));
     text.push_str(&containers_table(run));
     for step in run.steps.iter().filter(|step| step.rows.is_none()) {
-        push_history(step, &mut text, style);
+        push_history(step, hosts, &mut text, style);
     }
     text.push_str(&outputs_table(run));
     text.push_str(&usage_table(run));
@@ -88,29 +92,29 @@ fn page(run: &RunView, style: Style) -> String {
 }
 
 /// Lists a step's attempts and rebuilds, unless they add nothing to what the table of steps already shows.
-fn push_history(step: &StepView, text: &mut String, style: Style) {
+fn push_history(step: &StepView, hosts: &Hosts, text: &mut String, style: Style) {
     let is_infra = step.outcome.as_ref().is_some_and(longshore_protocol::Outcome::is_infra);
     if step.attempts.len() < 2 && !is_infra && step.rebuilds.is_empty() {
         return;
     }
     let _ = writeln!(text, "\n{}", style.paint(Colour::Bold, step.step.as_str()));
     for attempt in &step.attempts {
-        let _ = writeln!(text, "  {}", attempt_line(attempt));
+        let _ = writeln!(text, "  {}", attempt_line(attempt, hosts));
     }
     for rebuild in &step.rebuilds {
         let _ = writeln!(text, "  {}", rebuild_reason(rebuild));
         for attempt in &rebuild.attempts {
-            let _ = writeln!(text, "    {}", attempt_line(attempt));
+            let _ = writeln!(text, "    {}", attempt_line(attempt, hosts));
         }
     }
 }
 
 /// Describes an attempt, as in `attempt 1 on east-1: passed`.
-fn attempt_line(attempt: &AttemptView) -> String {
+fn attempt_line(attempt: &AttemptView, hosts: &Hosts) -> String {
     let AttemptView { attempt, worker, outcome, .. } = attempt;
-    match (worker, outcome.as_ref().map(|outcome| printable(&outcome.to_string()))) {
-        (Some(worker), Some(outcome)) => format!("attempt {attempt} on {}: {outcome}", worker_name(worker)),
-        (Some(worker), None) => format!("attempt {attempt} on {}: no outcome", worker_name(worker)),
+    match (worker, outcome.as_ref().map(|outcome| printable(&hosts.name_in(&outcome_text(outcome))))) {
+        (Some(worker), Some(outcome)) => format!("attempt {attempt} on {}: {outcome}", hosts.name(worker.as_str())),
+        (Some(worker), None) => format!("attempt {attempt} on {}: no outcome", hosts.name(worker.as_str())),
         (None, Some(outcome)) => format!("attempt {attempt}: {outcome}"),
         (None, None) => format!("attempt {attempt}: no worker took it"),
     }
@@ -258,7 +262,7 @@ mod tests {
             detached: false,
             interrupted: false,
         };
-        let page = page(&RunView { summary, steps: vec![build] }, Style::PLAIN);
+        let page = page(&RunView { summary, steps: vec![build] }, &Hosts::default(), Style::PLAIN);
         let expected = "
 build
   attempt 1 on east: passed
@@ -266,7 +270,7 @@ build
     attempt 1 on west: passed
 
 step    user  system  peak memory  largest process
-build  1.2 s   0.3 s      96.0 MB          48.0 MB
+build  1.2 s   0.3 s     91.6 MiB         45.8 MiB
 ";
         assert!(page.ends_with(expected), "{page}");
     }

@@ -17,13 +17,13 @@ use crate::{pipeline_file, runs};
 
 pub(super) async fn run(args: SubmitArgs, output: Output) -> Result<u8, Failure> {
     let run = args.run_id.unwrap_or_default();
-    let Read { pipeline, text, dir } = pipeline_file::read(&args.pipeline, Some(run), args.name.as_deref())?;
+    let Read { pipeline, file, text, dir } = pipeline_file::read(&args.pipeline, Some(run), args.name.as_deref())?;
     let pipeline = labelled(Pipeline { no_cache: args.no_cache, ..pipeline }, &args.label)?;
     let client = runs::fleet(&args.remote)?;
     let pipeline = pipeline_file::prepare(pipeline, &dir, &client.url_of("")).await?.upload(&client).await?;
     match client.submit(run, &pipeline).await {
         Err(ClientError::Breaches { breaches, .. }) => {
-            return Err(locate(&args.pipeline.file.display().to_string(), &text, &breaches).into());
+            return Err(locate(&file.display().to_string(), &text, &breaches).into());
         }
         submitted => submitted?,
     }
@@ -32,6 +32,9 @@ pub(super) async fn run(args: SubmitArgs, output: Output) -> Result<u8, Failure>
 
 /// Follows a new run, or prints its id.
 pub(super) async fn watch_or_print(client: &Client, run: RunId, watch: bool, output: Output) -> Result<u8, Failure> {
+    if watch || !screen::is_read_as_one() {
+        print_link(client, run, output);
+    }
     if watch {
         return follow(run, Host::Fleet(client), None, output, &mut Interrupts::catch()?).await;
     }
@@ -40,6 +43,13 @@ pub(super) async fn watch_or_print(client: &Client, run: RunId, watch: bool, out
         Output::Json => json::print("submitted", &json!({ "run": run }))?,
     }
     Ok(0)
+}
+
+/// Prints the address of the run's page on stderr, because scripts read the id from stdout.
+pub(super) fn print_link(client: &Client, run: RunId, output: Output) {
+    if output == Output::Text {
+        screen::note(&format!("longshore: {}", client.url_of(&format!("/runs/{run}"))));
+    }
 }
 
 pub(super) fn labelled(pipeline: Pipeline, labels: &[(String, String)]) -> Result<Pipeline, Failure> {

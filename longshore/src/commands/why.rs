@@ -37,9 +37,10 @@ pub(super) async fn run(args: &WhyArgs, output: Output) -> Result<u8, Failure> {
         (None, None) => steps_to_explain(&view),
     };
     let style = Style::detect();
+    let hosts = runs.hosts().await;
     // Print each step as soon as it is ready, because the next step's log may be slow to read.
     for (index, step) in steps.iter().enumerate() {
-        let why = client.why(run, &step.step).await?;
+        let mut why = client.why(run, &step.step).await?;
         let has_failed = step.outcome.as_ref().is_some_and(is_failure) && step.rows.is_none();
         let tail = if has_failed { log_tail(&client, run, &step.step).await } else { Some(Vec::new()) };
         let text = match output {
@@ -47,6 +48,9 @@ pub(super) async fn run(args: &WhyArgs, output: Output) -> Result<u8, Failure> {
             Output::Json => json::line_with("why", &why, "last_words", tail),
             Output::Text => {
                 let tail = tail.unwrap_or_else(|| vec![NOT_READABLE.to_owned()]);
+                for sentence in why.timeline.iter_mut().map(|event| &mut event.text).chain(&mut why.now) {
+                    *sentence = hosts.name_in(sentence);
+                }
                 let separator = if index > 0 { "\n" } else { "" };
                 format!("{separator}{}", page(&why, &tail, args.step.is_some() || row.is_some(), style))
             }

@@ -2,7 +2,9 @@
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-pub(crate) use longshore_wire::format::{bytes, count as number, duration, percent, shell_quoted};
+pub(crate) use longshore_wire::format::{
+    bytes, count as number, duration, in_shell, outcome as outcome_text, percent, shell_quoted,
+};
 
 /// Formats a count with its noun, as in `1 step` or `3 steps`.
 pub(crate) fn counted(count: u64, noun: &str) -> String {
@@ -20,6 +22,16 @@ pub(crate) fn local_time(at_ms: u64) -> String {
     time.map_or_else(String::new, |time| {
         time.to_zoned_datetime(TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S").to_string()
     })
+}
+
+/// Says how long ago something was, as in `5 min ago`.
+pub(crate) fn ago(at_ms: u64) -> String {
+    match longshore_protocol::process::wall_ms().saturating_sub(at_ms) / 60_000 {
+        0 => "just now".to_owned(),
+        minutes @ ..60 => format!("{minutes} min ago"),
+        minutes @ ..2880 => format!("{} h ago", minutes / 60),
+        minutes => format!("{} days ago", minutes / 1440),
+    }
 }
 
 /// Formats a timestamp's date and time separately, like `2026-05-04` and `17:30:12.3` in the local time zone.

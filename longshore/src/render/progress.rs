@@ -13,6 +13,7 @@ use longshore_core::view::{AttemptView, RunView, StepView};
 use longshore_protocol::{Attempt, StepName};
 use longshore_wire::logs::event::PartialLine;
 use longshore_wire::runs::RunEvent;
+use longshore_wire::workers::Hosts;
 
 use super::format::{counted, duration, shell_quoted};
 use super::live::{Live, now_ms};
@@ -104,7 +105,7 @@ impl Progress {
 
     /// Prints the final report: the end of each failed step's log, the test results, and tables of the steps and their
     /// data rows. The last line is the run's outcome.
-    pub(crate) fn finish(&mut self, causes: &Causes, tests: &str) -> io::Result<()> {
+    pub(crate) fn finish(&mut self, causes: &Causes, tests: &str, hosts: &Hosts) -> io::Result<()> {
         let mut out = Vec::new();
         self.log_ended = true;
         self.push_early(&mut out);
@@ -116,7 +117,7 @@ impl Progress {
         self.output.printer.begin_line(&mut out);
         if let Some(run) = &self.run {
             let failures = self.failures(run, causes);
-            let table = steps_table(run, self.style);
+            let table = steps_table(run, hosts, self.style);
             let end = last_line(run, self.style);
             let rows = rows_table(run, self.style);
             let next = next_commands(run, self.style);

@@ -179,7 +179,7 @@ fn a_step_without_output_settles_at_once_and_one_with_a_gap_when_the_log_ends() 
     let mut progress = Progress::new(Style::PLAIN, None);
     let quiet = changed(settled("greet", Outcome::Failed { exit: 3 }, 0));
     let out = printed(&mut progress, vec![view(vec![step("greet"), step("read")]), quiet]);
-    assert!(out.ends_with("✗ greet  failed{3}  0.4 s\n"), "{out}");
+    assert!(out.ends_with("✗ greet  exit code 3  0.4 s\n"), "{out}");
     let lossy = changed(settled("read", Outcome::Passed, 100));
     assert_eq!(printed(&mut progress, vec![lossy]), "");
     assert_eq!(printed(&mut progress, vec![Update::Log(LogItem::End)]), "✓ read  0.4 s\n");
@@ -192,7 +192,7 @@ fn a_retry_says_how_the_previous_attempt_ended() {
     let attempts = vec![attempt(1, Some(lost), 0), attempt(2, None, 0)];
     let again = StepView { phase: StepPhase::Running, attempts, ..step("greet") };
     let out = printed(&mut progress, vec![view(vec![step("greet")]), changed(again)]);
-    assert!(out.ends_with("↻ greet  attempt 2: infra{lease, the worker was lost}\n"), "{out}");
+    assert!(out.ends_with("↻ greet  attempt 2: infra (lease): the worker was lost\n"), "{out}");
 }
 
 #[test]
@@ -227,10 +227,10 @@ fn a_run_ends_with_a_table_and_its_outcome() {
     let expected = "\
 step     outcome                    attempts  worker  duration
 prepare  ✓ cached                          1  east-1     0.4 s
-test     ✗ failed{1}                       1  east-1     0.4 s
+test     ✗ exit code 1                     1  east-1     0.4 s
 package  - skipped because of test         0
 ";
-    assert_eq!(steps_table(&view, Style::PLAIN), expected);
+    assert_eq!(steps_table(&view, &Hosts::default(), Style::PLAIN), expected);
     assert_eq!(last_line(&view, Style::PLAIN), format!("{RUN} failed in 12.3 s\n"));
 }
 
@@ -243,7 +243,7 @@ fn a_failed_step_repeats_the_end_of_its_log() {
     printed(&mut progress, vec![changed(settled("test", Outcome::Failed { exit: 2 }, 150))]);
     let text = progress.failures(progress.run().unwrap(), &Causes::new());
     let expected_tail = (10..20).map(|n| format!("    line {n}")).collect::<Vec<_>>().join("\n");
-    assert_eq!(text, format!("\n✗ test: failed{{2}}\n{expected_tail}\n  full log: longshore logs {RUN} 'test'\n"));
+    assert_eq!(text, format!("\n✗ test: exit code 2\n{expected_tail}\n  full log: longshore logs {RUN} 'test'\n"));
 }
 
 #[test]

@@ -64,3 +64,10 @@ impl MakeWriter<'_> for LogWriter {
         *self
     }
 }
+
+/// Whether a program reads stdout and stderr together, as in `id=$(longshore submit 2>&1)`.
+pub(crate) fn is_read_as_one() -> bool {
+    let [out, err] = [rustix::fs::fstat(io::stdout()), rustix::fs::fstat(io::stderr())]
+        .map(|file| file.map(|it| (it.st_dev, it.st_ino)));
+    out == err && !io::IsTerminal::is_terminal(&io::stdout())
+}

@@ -3,9 +3,10 @@
 use std::fmt::Write as _;
 
 use longshore_core::view::{RebuildView, RunView, StepPhase, StepView};
-use longshore_protocol::{Outcome, StepName, WorkerId};
+use longshore_protocol::{Outcome, StepName};
+use longshore_wire::workers::Hosts;
 
-use super::format::duration;
+use super::format::{duration, outcome_text};
 use super::rows::totals;
 use super::sanitize::{printable, visible};
 use super::style::{Colour, Style, mark, short_outcome};
@@ -20,7 +21,7 @@ pub(crate) const TAIL_LINES: usize = 10;
 const TAILS_MAX: usize = 3;
 
 /// Formats a table with each step's name, outcome, attempts, worker and duration.
-pub(crate) fn steps_table(run: &RunView, style: Style) -> String {
+pub(crate) fn steps_table(run: &RunView, hosts: &Hosts, style: Style) -> String {
     let mut table = Table::new([
         ("step", Align::Left),
         ("outcome", Align::Left),
@@ -43,14 +44,14 @@ pub(crate) fn steps_table(run: &RunView, style: Style) -> String {
             step.step.to_string(),
             outcome,
             if step.rows.is_some() { String::new() } else { step.attempts.len().to_string() },
-            origin(step).unwrap_or_else(|| worker.map(worker_name).unwrap_or_default().to_owned()),
+            origin(step).unwrap_or_else(|| worker.map(|id| hosts.name(id.as_str())).unwrap_or_default().to_owned()),
             if has_ended { duration(last_attempt_ms(step)) } else { String::new() },
         ]);
     }
     table.render()
 }
 
-/// Formats the line for a settled step, as in `✓ build  2.8 s` or `✗ test  failed{1}  0.4 s`.
+/// Formats the line for a settled step, as in `✓ build  2.8 s` or `✗ test  exit code 1  0.4 s`.
 pub(super) fn settled_line(step: &StepView, outcome: &Outcome, style: Style) -> String {
     let (mark, colour) = mark(outcome);
     let colour = if step.failure_allowed { Colour::Yellow } else { colour };
@@ -82,13 +83,13 @@ fn origin(step: &StepView) -> Option<String> {
 }
 
 /// Formats the line that announces a new attempt and says how the previous one ended, as in
-/// `↻ test  attempt 2: failed{1}`.
+/// `↻ test  attempt 2: exit code 1`.
 pub(super) fn retried_line(step: &StepView, style: Style) -> String {
     let attempt = step.attempts.len();
     let previous = attempt - 1;
     let reason = match &step.attempts[previous - 1].outcome {
         Some(Outcome::Passed) => "a step that it waits for is retried".to_owned(),
-        Some(outcome) => printable(&outcome.to_string()),
+        Some(outcome) => printable(&outcome_text(outcome)),
         None if step.attempts[previous - 1].origin.is_some() => {
             "the equal step that it followed gave no result".to_owned()
         }
@@ -151,7 +152,7 @@ pub(crate) fn failure<'a>(
 ) -> String {
     let (mark, colour) = mark(outcome);
     let mut text =
-        format!("\n{}\n", style.paint(colour, &format!("{mark} {step}: {}", printable(&outcome.to_string()))));
+        format!("\n{}\n", style.paint(colour, &format!("{mark} {step}: {}", printable(&outcome_text(outcome)))));
     for line in tail {
         let _ = writeln!(text, "    {line}");
     }
@@ -178,30 +179,10 @@ pub(crate) fn phase_word(phase: StepPhase) -> &'static str {
     }
 }
 
-/// Returns a worker's display name. The worker of `longshore run` is shown as "this machine", because its generated id
-/// means nothing to users.
-pub(crate) fn worker_name(worker: &WorkerId) -> &str {
-    let id = worker.as_str();
-    let is_embedded = id.len() == 50 && id.starts_with('e') && id.as_bytes()[17] == b'-';
-    if is_embedded { "this machine" } else { id }
-}
-
 /// Returns how long the step's last attempt spent on a worker. If no worker took the attempt, returns its time in the
 /// queue. Returns 0 if the step has no attempt.
 fn last_attempt_ms(step: &StepView) -> u64 {
     let Some(attempt) = step.attempts.last() else { return 0 };
     let from = attempt.accepted_at_ms.unwrap_or(attempt.dispatched_at_ms);
     attempt.ended_at_ms.map_or(0, |end| end.saturating_sub(from))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_embedded_worker_is_this_machine() {
-        let embedded: WorkerId = format!("e{}-{}", "0".repeat(16), "1".repeat(32)).parse().unwrap();
-        assert_eq!(worker_name(&embedded), "this machine");
-        assert_eq!(worker_name(&"east-1".parse().unwrap()), "east-1");
-    }
 }

@@ -5,6 +5,7 @@ use std::io::{IsTerminal, stdout};
 
 use longshore_core::view::{RunOutcome, RunSummary};
 use longshore_protocol::Outcome;
+use longshore_wire::runs::is_sandbox;
 
 /// Whether stdout is a terminal, and whether it can show colours.
 #[derive(Clone, Copy, Debug)]
@@ -56,7 +57,7 @@ impl Style {
         format!("\x1b[{code}m{text}\x1b[0m")
     }
 
-    /// Formats an outcome with its mark and colour, as in `✓ passed`, `✓ cached`, `✗ failed{1}`.
+    /// Formats an outcome with its mark and colour, as in `✓ passed`, `✓ cached`, `✗ exit code 1`.
     pub(crate) fn outcome(self, outcome: &Outcome, cached: bool) -> String {
         let (mark, colour) = mark(outcome);
         self.paint(colour, &format!("{mark} {}", short_outcome(outcome, cached)))
@@ -69,12 +70,13 @@ impl Style {
             RunOutcome::Infra => Colour::Magenta,
             RunOutcome::Cancelled => Colour::Yellow,
         };
-        self.paint(colour, &outcome.to_string())
+        self.paint(colour, &outcome.to_string().replace('_', " "))
     }
 
     /// Formats a run's outcome, or its current state if it has not finished.
     pub(crate) fn run_state(self, run: &RunSummary) -> String {
         match run.outcome {
+            Some(RunOutcome::Cancelled) if is_sandbox(run) => self.paint(Colour::Dim, "closed"),
             Some(outcome) => self.run_outcome(outcome),
             None if run.interrupted => self.paint(Colour::Yellow, "interrupted"),
             None if run.cancelling => self.paint(Colour::Yellow, "cancelling"),
@@ -102,8 +104,8 @@ pub(crate) fn mark(outcome: &Outcome) -> (&'static str, Colour) {
 pub(crate) fn short_outcome(outcome: &Outcome, cached: bool) -> String {
     match outcome {
         Outcome::Passed if cached => "cached".to_owned(),
-        Outcome::Infra { stage, .. } => format!("infra{{{stage}}}"),
+        Outcome::Infra { stage, .. } => format!("infra ({stage})"),
         Outcome::Error { .. } => outcome.word().to_owned(),
-        other => other.to_string(),
+        other => super::format::outcome_text(other),
     }
 }

@@ -96,7 +96,7 @@ fn step_names_may_be_in_any_language() {
     assert!(stderr(&output).contains("does not pass the variable `discovery.type` on"), "{}", stderr(&output));
     let first = "Run unit tests | Run unit tests\nRun unit tests | discovery.type=single-node\n";
     assert!(printed.contains(first), "{printed}");
-    assert!(printed.contains("Café Тесты | Café Тесты\n✗ Café Тесты  failed{3}"), "{printed}");
+    assert!(printed.contains("Café Тесты | Café Тесты\n✗ Café Тесты  exit code 3"), "{printed}");
     let run = run_id(printed.lines().next().unwrap());
     assert!(printed.contains(&format!("longshore logs {run} 'Café Тесты'")), "{printed}");
     assert!(stdout(&finish(sandbox.longshore(&["show"]))).contains("\nCafé Тесты"));
@@ -104,7 +104,7 @@ fn step_names_may_be_in_any_language() {
     for name in ["Café Тесты", "Cafe\u{301} Тесты"] {
         assert_eq!(stdout(&finish(sandbox.longshore(&["logs", "last", name]))), "Café Тесты\n", "{name:?}");
         let why = finish(sandbox.longshore(&["why", "last", name]));
-        assert!(stdout(&why).starts_with("Café Тесты  ✗ failed{3}"), "{}{}", stdout(&why), stderr(&why));
+        assert!(stdout(&why).starts_with("Café Тесты  ✗ exit code 3"), "{}{}", stdout(&why), stderr(&why));
     }
     let unknown = stderr(&finish(sandbox.longshore(&["why", "last", "tests"])));
     assert!(unknown.contains("its steps are 'Run unit tests', 'Café Тесты'"), "{unknown}");
@@ -118,8 +118,8 @@ fn a_failed_step_exits_with_1_and_repeats_the_end_of_its_log() {
     let output = finish(sandbox.with_docker(&["run", "p.yaml"]));
     let printed = stdout(&output);
     assert_eq!(exit_code(&output), 1, "{printed}{}", stderr(&output));
-    assert!(printed.contains("✗ bad  failed{7}"), "{printed}");
-    assert!(printed.contains("\n✗ bad: failed{7}\n    why\n"), "{printed}");
+    assert!(printed.contains("✗ bad  exit code 7"), "{printed}");
+    assert!(printed.contains("\n✗ bad: exit code 7\n    why\n"), "{printed}");
     assert!(printed.contains("skipped because of bad"), "{printed}");
     let run = run_id(printed.lines().next().unwrap());
     assert!(printed.contains(&format!("longshore logs {run} 'bad'")), "{printed}");
@@ -504,13 +504,13 @@ fn a_failed_run_can_be_retried_until_it_passes() {
     assert_eq!(exit_code(&first), 1, "{}{}", stdout(&first), stderr(&first));
     let run = run_id(stdout(&first).lines().next().unwrap());
     let shown = stdout(&finish(sandbox.longshore(&["show"])));
-    assert!(shown.contains("\n✗ test: failed{1}\n    built\n    trying 1\n"), "the end of its log: {shown}");
+    assert!(shown.contains("\n✗ test: exit code 1\n    built\n    trying 1\n"), "the end of its log: {shown}");
     let why = stdout(&finish(sandbox.longshore(&["why", "last", "test"])));
     assert!(why.contains("it failed with exit status 1; it has no `retry` rule"), "{why}");
     assert!(why.contains("this machine's worker claimed attempt 1") && why.contains("    trying 1\n"), "{why}");
     let why = stdout(&finish(sandbox.longshore(&["why"])));
     assert!(
-        why.starts_with("test  ✗ failed{1}\n") && !why.contains("\nafter  "),
+        why.starts_with("test  ✗ exit code 1\n") && !why.contains("\nafter  "),
         "a skipped step is not explained: {why}"
     );
 

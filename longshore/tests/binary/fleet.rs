@@ -84,7 +84,7 @@ fn the_same_pipeline_file_runs_on_a_fleet() {
     assert_eq!(stdout(&finish(fleet.client(&["logs", &id[..13], "fail"]))), "from the submitter\n");
     let replayed = finish(fleet.client(&["watch", "last"]));
     assert_eq!((exit_code(&replayed), stdout(&replayed).lines().last()), (1, printed.lines().last()));
-    assert!(stdout(&finish(fleet.client(&["show"]))).contains("failed{4}"));
+    assert!(stdout(&finish(fleet.client(&["show"]))).contains("exit code 4"));
     let cancelled = stdout(&finish(fleet.client(&["cancel", &id])));
     assert_eq!(cancelled, format!("{id} is settled: failed\n"));
     let workers = objects(&stdout(&finish(fleet.client(&["--output", "json", "workers"]))));

@@ -27,7 +27,7 @@ fn the_runs_of_the_first_release_are_listed_shown_and_replayed() {
     let listed = text(&["ls"]);
     assert_eq!(listed.matches("released").count(), 1, "{listed}");
     let shown = text(&["show", "last"]);
-    for expected in ["build  ✓ passed", "fails  ✗ failed{3}", "clean  ✓ passed", "after  - skipped because of fails"]
+    for expected in ["build  ✓ passed", "fails  ✗ exit code 3", "clean  ✓ passed", "after  - skipped because of fails"]
     {
         assert!(shown.contains(expected), "{expected} in {shown}");
     }
@@ -150,7 +150,7 @@ fn format_11_has_its_tests_its_allowed_failure_and_its_approval() {
     let sandbox = opened("format-11");
     assert!(printed(&sandbox, &["gc", "--keep", "0s"]).ends_with("nothing to delete\n"));
     let shown = printed(&sandbox, &["show"]);
-    assert!(shown.contains("failed{1}, allowed") && shown.contains("app port") && shown.contains("taken"), "{shown}");
+    assert!(shown.contains("exit code 1, allowed") && shown.contains("app port") && shown.contains("taken"), "{shown}");
     assert!(printed(&sandbox, &["why", "last", "ship"]).contains("the user approved it"));
     assert!(printed(&sandbox, &["replay", "last"]).contains("format-11  same"));
 }

@@ -17,6 +17,7 @@
 //! ```
 
 mod files;
+mod logged;
 mod processes;
 
 use std::collections::BTreeMap;
@@ -26,6 +27,7 @@ use std::io::{self, ErrorKind};
 use serde::{Deserialize, Serialize};
 
 pub use self::files::{Change, ChangeKind, Entry, EntryKind, FileAction, Place, Watch};
+pub use self::logged::Logged;
 pub use self::processes::{Ended, HISTORY_BYTES, Health, Listed, Program, Restart, Size, Start, Which};
 
 /// The name of the socket for calls. It is in the same directory as the supervisor's main socket.

@@ -37,6 +37,9 @@ pub struct Start {
     /// When the program is run again.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restart: Option<Restart>,
+    /// If set, the command is [logged](super::Logged), unless the log already has this many.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub logged_max: Option<u32>,
 }
 
 /// One of Docker's restart policies.

@@ -10,6 +10,7 @@
 mod answers;
 mod archives;
 mod caller;
+mod command_log;
 mod defaults;
 mod entry;
 mod files;
@@ -132,6 +133,11 @@ impl Sandbox {
     /// Whether the sandbox has expired.
     pub(crate) fn is_over(&self, now_ms: u64) -> bool {
         self.life.is_over(now_ms)
+    }
+
+    /// Takes the lines of the [`command_log`] that are due by this time, each with its time of day.
+    pub(crate) fn take_log(&mut self, by_ms: u64) -> Vec<(String, u64)> {
+        self.processes.log.take(by_ms)
     }
 
     /// Records that a child of the supervisor has ended.

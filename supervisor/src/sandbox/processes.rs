@@ -8,6 +8,7 @@ use longshore_supervisor::wire::Status;
 use rustix::event::PollFlags;
 use rustix::io::Errno;
 
+use super::command_log::CommandLog;
 use super::defaults::Defaults;
 use super::process::Process;
 use crate::cgroup::Groups;
@@ -36,6 +37,7 @@ pub(super) struct Processes {
     /// The output pipes of ended processes whose children may still write to them. The pipes stay open, because a child
     /// that writes to a closed pipe would be killed.
     unread: Vec<OwnedFd>,
+    pub(super) log: CommandLog,
 }
 
 impl Processes {
@@ -55,7 +57,9 @@ impl Processes {
             if self.all.iter().filter(|it| it.is_running()).count() >= RUNNING_MAX {
                 return Err(Cause::TooMany.because(format!("a sandbox runs at most {RUNNING_MAX} commands at once")));
             }
-            self.all.push(Process::start(start, defaults, groups, now_ms)?);
+            self.log.started(&start, now_ms);
+            let started = Process::start(start, defaults, groups, now_ms);
+            self.all.push(started.inspect_err(|_| self.log.ended(key, None, now_ms))?);
         }
         self.find(&Which::Key(key))
     }
@@ -83,7 +87,7 @@ impl Processes {
     }
 
     pub(super) fn deadline_ms(&self) -> Option<u64> {
-        self.all.iter().filter_map(|it| it.kill_at_ms.or(it.lingers_until_ms)).min()
+        self.all.iter().filter_map(|it| it.kill_at_ms.or(it.lingers_until_ms)).chain(self.log.due_at_ms).min()
     }
 
     /// The output pipes to poll. Given a process's key, `slowest` returns the offset of the slowest caller that is
@@ -123,6 +127,9 @@ impl Processes {
             process.ended.is_some()
         };
         let ended: Vec<Process> = self.all.extract_if(.., has_ended).collect();
+        for process in &ended {
+            self.log.ended(process.start.key, process.ended, now_ms);
+        }
         if !ended.is_empty() {
             self.all.extend(ended);
             self.forget_oldest(slowest);

@@ -31,7 +31,7 @@ false
 "#;
 
 /// A CSS selector for the last part of the page.
-const TIMELINE: &str = ".timeline tbody tr:nth-child(10)";
+const LAST_PART: &str = "#details section:last-of-type h2";
 const ANSWERS: usize = 21;
 
 pub(crate) struct Reports {
@@ -103,7 +103,7 @@ impl Reports {
         let url = self.fleet.url(&format!("/runs/{run}"));
         let http = client::http()?;
         let mut answers = Vec::new();
-        let page = browse(&self.testbed, ["until", &url, TIMELINE]).await?;
+        let page = browse(&self.testbed, ["until", &url, LAST_PART]).await?;
         for _ in 0..ANSWERS {
             let began = Instant::now();
             http.get(&url).send().await?.error_for_status()?.bytes().await?;

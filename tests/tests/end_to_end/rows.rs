@@ -59,7 +59,7 @@ async fn each_instance_has_all_rows_and_a_child_continues_each() {
     assert_eq!(cli(&["logs", "answer[model=bad]"]).await, "token ***");
     assert_eq!(fleet.cli(&["logs", &id, "test[model=bad]#2.2"]).await, "wrong answer");
     let why = cli(&["why", "test[model=bad]"]).await;
-    assert!(why.contains("failed{7}") && why.contains("wrong answer"), "{why}");
+    assert!(why.contains("exit code 7") && why.contains("wrong answer"), "{why}");
     let dir = fleet.dir().join("outputs");
     cli(&["get", "answer[model=bad]", "-o", &dir.display().to_string()]).await;
     assert_eq!(std::fs::read_to_string(dir.join("log")).unwrap(), "base\nbad b, 2 2\n");

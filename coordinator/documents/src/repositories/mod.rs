@@ -11,6 +11,7 @@
 mod jobs;
 mod note;
 mod record;
+mod runs;
 pub mod scope;
 mod secret_rule;
 mod status;
@@ -25,6 +26,7 @@ pub use self::record::{
     Credentials, HookState, HookStates, Overviews, POLL_BESIDE_WEBHOOK_MS, POLL_MS, RemovedRepositories,
     StoredRepositories, StoredRepository,
 };
+pub use self::runs::{BranchVerdict, BranchVerdicts, RunNumbers};
 pub use self::secret_rule::{SecretKey, SecretRules};
 pub use self::status::{CommitState, DueStatus, DueStatuses, Status};
 pub use self::tip::{Tip, TipKey, Tips};

@@ -7,11 +7,12 @@
 //!
 //! Each event is therefore sent at least once, even after a crash. The order of events is not guaranteed.
 //!
-//! `model` defines the stored webhooks and deliveries, and `request` makes one signed delivery attempt. The writer and
-//! the sender are in the crate `driver`.
+//! `model` defines the stored webhooks and deliveries, `slack` words an event for people, and `request` makes one
+//! signed delivery attempt. The writer and the sender are in the crate `driver`.
 
 mod model;
 mod request;
+pub mod slack;
 
 pub use self::model::{
     Deliveries, DeliveryKey, DueDeliveries, DueDelivery, DueDeliveryKey, Payload, StoredWebhook, WEBHOOKS_MAX, Webhooks,

@@ -116,9 +116,15 @@ pub struct DueDelivery {
 impl DueDelivery {
     /// The delivery for the journal entry `seq`.
     pub fn new(payload: &Payload, seq: u64) -> Self {
+        // The entry that settles a run can cause three events.
+        let suffix = match payload.event {
+            WebhookEvent::RunSettled | WebhookEvent::StepSettled => "",
+            WebhookEvent::BranchFailed | WebhookEvent::BranchFixed => "a",
+            WebhookEvent::BatchSettled => "b",
+        };
         let delivery = Delivery {
             // The bits are inverted, so that the newest delivery sorts first in the log.
-            id: format!("{:016x}{:016x}", !payload.at_ms, !seq),
+            id: format!("{:016x}{:016x}{suffix}", !payload.at_ms, !seq),
             event: payload.event,
             at_ms: payload.at_ms,
             run: payload.run.run,
@@ -167,7 +173,14 @@ mod tests {
 
     #[test]
     fn a_delivery_that_always_fails_waits_longer_each_time_and_then_leaves_the_queue() {
-        let webhook = Webhook { id: "h".into(), url: String::new(), events: [].into(), tenant: None, created_at_ms: 0 };
+        let webhook = Webhook {
+            id: "h".into(),
+            url: String::new(),
+            events: [].into(),
+            tenant: None,
+            format: None,
+            created_at_ms: 0,
+        };
         let run = serde_json::from_value(serde_json::json!({
             "run": RunId::new(), "name": "p", "tenant": "t", "submitted_at_ms": 0, "cancelling": false,
             "steps_total": 1, "steps_settled": 1,

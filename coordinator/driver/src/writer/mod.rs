@@ -9,6 +9,7 @@
 mod cache;
 mod changes;
 mod commands;
+mod documents;
 mod gauges;
 mod messages;
 mod output;

@@ -3,12 +3,15 @@
 
 use longshore_core::journal::{Input, Millis};
 use longshore_documents::accounts::SubmitKeys;
-use longshore_protocol::RunId;
+use longshore_documents::repositories::RunNumbers;
 use longshore_storage::store::StoreError;
 use longshore_storage::store::documents::Collection;
+use longshore_wire::repositories::id_of;
+use longshore_wire::repositories::labels::{FILE, NUMBER, REPOSITORY};
 
 use super::Writer;
 use super::changes::Changes;
+use super::documents::read;
 use crate::request::{Submit, SubmitReply};
 
 /// How long an idempotency key is kept. This is longer than any client keeps retrying a request.
@@ -16,9 +19,9 @@ const KEY_MS: Millis = 24 * 60 * 60 * 1000;
 
 impl Writer {
     pub(super) async fn submit(&mut self, submit: Submit, changes: &mut Changes) -> Result<SubmitReply, StoreError> {
-        let Submit { run, key, tenant, pipeline, pipeline_hash, usage, limits } = submit;
+        let Submit { run, key, tenant, mut pipeline, pipeline_hash, usage, limits } = submit;
         let of_key = match &key {
-            Some(key) => self.run_of_key(key, changes).await?,
+            Some(key) => read::<SubmitKeys>(&*self.shared.store, &changes.batch.documents, key).await?,
             None => None,
         };
         for run in of_key.into_iter().chain([run]) {
@@ -33,21 +36,16 @@ impl Writer {
         if let Some(key) = key {
             changes.batch.documents.extend(SubmitKeys::put(&key, &run, Some(self.now + KEY_MS)));
         }
+        if let Some(name) = pipeline.labels.get(REPOSITORY).filter(|_| pipeline.labels.contains_key(FILE)) {
+            let repository = id_of(name);
+            let documents = &mut changes.batch.documents;
+            let number = read::<RunNumbers>(&*self.shared.store, documents, &repository).await?.unwrap_or(0) + 1;
+            documents.extend(RunNumbers::put(&repository, &number, None));
+            pipeline.labels.insert(NUMBER.to_owned(), number.to_string());
+        }
         self.usage.add(run, &tenant, || usage);
         changes.hashes.insert(run, pipeline_hash);
         self.apply(&Input::Submit { run, tenant, pipeline: Box::new(pipeline) }, changes);
         Ok(SubmitReply::New)
-    }
-
-    async fn run_of_key(&mut self, key: &str, changes: &mut Changes) -> Result<Option<RunId>, StoreError> {
-        if let Some(in_batch) = changes.batch.documents.get(&(SubmitKeys::KIND, SubmitKeys::id(key))) {
-            return Ok(in_batch.as_ref().and_then(|document| serde_json::from_str(&document.json).ok()));
-        }
-        match self.shared.store.get_for_writer::<SubmitKeys>(key).await {
-            // If the stored record of this idempotency key is unreadable, treat the key as unused. Returning the error
-            // would make this coordinator stop leading.
-            Err(StoreError::Unreadable { .. }) => Ok(None),
-            found => found,
-        }
     }
 }

@@ -3,17 +3,23 @@
 use std::collections::BTreeMap;
 
 use longshore_core::journal::Entry;
-use longshore_documents::webhooks::{DueDelivery, Payload, StoredWebhook, Webhooks};
+use longshore_core::view::RunOutcome;
+use longshore_documents::repositories::{BranchVerdict, BranchVerdicts, Overviews};
+use longshore_documents::webhooks::{DueDelivery, Payload, StoredWebhook, Webhooks, slack};
+use longshore_pipeline::EventName;
 use longshore_storage::store::batch::Batch;
 use longshore_storage::store::documents::Collection as _;
-use longshore_wire::webhooks::WebhookEvent;
+use longshore_storage::store::{Store, StoreError};
+use longshore_wire::repositories::labels::{BRANCH, EVENT, FILE, order_of, repository_of};
+use longshore_wire::webhooks::{WebhookEvent, WebhookFormat};
 
 use super::Writer;
 use super::changes::Changes;
+use super::documents::read;
 
 impl Writer {
     /// Queues a delivery for each settled run and step. Call this after the step views were added to the batch.
-    pub(super) fn add_deliveries(&self, changes: &mut Changes) {
+    pub(super) fn add_deliveries(&self, changes: &mut Changes, turns: &BTreeMap<u64, WebhookEvent>) {
         let hooks = self.tasks.webhooks.borrow();
         if hooks.is_empty() {
             return;
@@ -33,10 +39,17 @@ impl Writer {
                 continue;
             };
             let Some(run) = self.core.run_summary(*run) else { continue };
-            let wanting: Vec<_> = hooks.iter().filter(|hook| hook.webhook.wants(event, &run.tenant)).collect();
-            if !wanting.is_empty() {
-                let due = DueDelivery::new(&Payload { event, at_ms: row.at_ms, run, step: step.cloned() }, row.seq);
-                for hook in wanting {
+            let is_run = event == WebhookEvent::RunSettled;
+            let steps =
+                is_run.then(|| self.core.run_view(run.run)).flatten().map(|view| view.steps).unwrap_or_default();
+            let batch = steps.iter().any(|step| step.rows.is_some()).then_some(WebhookEvent::BatchSettled);
+            for event in [Some(event), batch, turns.get(&row.seq).copied()].into_iter().flatten() {
+                for hook in hooks.iter().filter(|hook| hook.webhook.wants(event, &run.tenant)) {
+                    let payload = Payload { event, at_ms: row.at_ms, run: run.clone(), step: step.cloned() };
+                    let mut due = DueDelivery::new(&payload, row.seq);
+                    if hook.webhook.format == Some(WebhookFormat::Slack) {
+                        due.body = slack::message(&payload, &steps, &self.shared.url);
+                    }
                     due.save(&hook.webhook, documents);
                 }
             }
@@ -53,4 +66,39 @@ impl Writer {
             });
         }
     }
+}
+
+/// Records the verdicts of default branches. Returns those that have changed, by the journal entry that did it.
+pub(super) async fn branch_turns(
+    store: &dyn Store,
+    batch: &mut Batch,
+) -> Result<BTreeMap<u64, WebhookEvent>, StoreError> {
+    let Batch { entries, runs, documents, .. } = batch;
+    let mut turns = BTreeMap::new();
+    for row in entries {
+        let Entry::RunSettled { run, outcome, .. } = &row.entry else { continue };
+        let is_red = match outcome {
+            RunOutcome::Passed => false,
+            RunOutcome::Failed | RunOutcome::TimedOut => true,
+            RunOutcome::Infra | RunOutcome::Cancelled => continue,
+        };
+        let Ok(run) = runs.binary_search_by_key(run, |row| row.summary.run).map(|at| &runs[at].summary) else {
+            continue;
+        };
+        let [file, event, branch] = [FILE, EVENT, BRANCH].map(|key| run.labels.get(key).map_or("", String::as_str));
+        let counts = [EventName::Push.word(), EventName::Schedule.word()].contains(&event);
+        let Some(repository) = repository_of(run).filter(|_| counts) else { continue };
+        if read::<Overviews>(store, documents, &repository).await?.is_none_or(|it| it.default_branch != branch) {
+            continue;
+        }
+        let key = [&*repository, file, event];
+        let before = read::<BranchVerdicts>(store, documents, key).await?.unwrap_or_default();
+        // The run of an older commit may end later, or be retried.
+        if order_of(run) >= before.order {
+            documents.extend(BranchVerdicts::put(key, &BranchVerdict { order: order_of(run), is_red }, None));
+            let turn = if is_red { WebhookEvent::BranchFailed } else { WebhookEvent::BranchFixed };
+            turns.extend((is_red != before.is_red).then_some((row.seq, turn)));
+        }
+    }
+    Ok(turns)
 }

@@ -18,6 +18,7 @@ pub(crate) fn check(root: &Node, place_of: impl Fn(&str, &Node) -> std::ops::Ran
     let mut code = Vec::new();
     for step in steps.iter().chain(root.get("defaults")) {
         code.extend(step.get("run").map(|script| ("`run`", script)));
+        code.extend(step.get("split").and_then(|split| split.get("list")).map(|script| ("`split.list`", script)));
         // Treat `matrix` as code too, because an untrusted value there could reach `run` as `matrix.NAME`.
         code.extend(step.get("matrix").map(|matrix| ("`matrix`", matrix)));
         let services = step.get("services").map(Node::items).unwrap_or_default();

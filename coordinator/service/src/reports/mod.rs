@@ -12,7 +12,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _};
 use tokio_util::io::StreamReader;
 
 pub use self::repository::repository_tests;
-pub use self::run::run_tests;
+pub use self::run::{run_tests, run_tests_up_to};
 
 /// The maximum total size of the test reports that are read for one API response. It corresponds to a few hundred
 /// thousand tests, and takes about a second to read.

@@ -33,12 +33,23 @@ pub async fn run_tests(
     run: &RunSummary,
     steps: &[StepView],
 ) -> Result<RunTests, StoreError> {
+    run_tests_up_to(CASES_MAX, store, blobs, run, steps).await
+}
+
+/// Like [`run_tests`], with up to `cases_max` cases.
+pub async fn run_tests_up_to(
+    cases_max: usize,
+    store: &dyn Store,
+    blobs: &Blobs,
+    run: &RunSummary,
+    steps: &[StepView],
+) -> Result<RunTests, StoreError> {
     let reports: Vec<_> = steps.iter().filter_map(|step| Some((&step.step, report_of(step)?))).collect();
     let has_failures = reports.iter().any(|(_, report)| report.counts.failed > 0);
     let pushes = if has_failures { earlier_pushes(store, run).await? } else { Vec::new() };
     let mut lists = Lists::new(blobs);
     let mut cases = Vec::new();
-    let mut room = if pushes.is_empty() { CASES_MAX as u64 } else { COMPARED_MAX };
+    let mut room = if pushes.is_empty() { cases_max as u64 } else { COMPARED_MAX };
     let mut notable: Vec<_> = reports.iter().filter(|(_, it)| it.counts.failed > 0 || it.counts.flaky > 0).collect();
     notable.sort_by_key(|(_, report)| report.counts.failed == 0);
     for (step, report) in notable.into_iter().take(STEPS_MAX) {
@@ -53,7 +64,7 @@ pub async fn run_tests(
         cases.extend(own);
     }
     cases.sort_by_key(|it| (it.case.state, it.already_fails == Some(true)));
-    cases.truncate(CASES_MAX);
+    cases.truncate(cases_max);
     Ok(RunTests {
         counts: reports.iter().map(|(_, report)| report.counts).sum(),
         steps: reports.iter().map(|(step, it)| StepTests { step: (*step).clone(), counts: it.counts }).collect(),

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use longshore_core::view::{RowView, RowsView, StepView, Verdict};
+use longshore_inputs::rows::read_lines;
 use longshore_pipeline::{RowId, SampleCounts};
 use longshore_protocol::{Outcome, RunId, StepName};
+use longshore_storage::blobs::{BlobError, Blobs};
 use longshore_storage::store::results::{ResultQuery, RowCursor, Rows};
 use longshore_storage::store::{Store, StoreError};
 use longshore_wire::results::summary::Counts;
@@ -64,6 +66,18 @@ impl Member {
         limit: u32,
     ) -> Result<Vec<RowView>, StoreError> {
         self.store.results(self.run, ResultQuery { after, ..ResultQuery::first(&self.step, rows, limit) }).await
+    }
+
+    /// Reads all fields of a row, as JSON.
+    pub async fn fields_of(&self, row: &RowView, blobs: &Blobs) -> Result<Option<String>, BlobError> {
+        let Some(data) = &self.rows.data else { return Ok(None) };
+        let stored = read_lines(blobs, &data.in_running_order().0, row.offset, 1, 1).await?.pop();
+        Ok(stored.map(|stored| stored.line.row.get().to_owned()))
+    }
+
+    /// Finds the row with the same key and repeat as a row of another step.
+    pub async fn twin(&self, row: &RowView) -> Result<Option<RowView>, StoreError> {
+        Ok(self.read(Rows::WithKeys(&[&row.key], Some(row.id.repeat)), None, 1).await?.pop())
     }
 
     /// Reads the state of one data row. Returns `None` if the row has not started.

@@ -3,7 +3,7 @@
 //! * [`records`] reads all of a step's results in order, and [`list`] reads one page of them in any order;
 //! * [`export`] writes them as JSON lines, [`csv`] or [`junit`];
 //! * [`summary`] adds them up, with the [`tally`] of each group and the formulas of [`statistics`];
-//! * [`changes`] compares two runs, if they are [`comparable`].
+//! * [`changes`] and [`difference`] compare two runs, if they are [`comparable`].
 //!
 //! Memory use is limited to one page of rows, plus two counters per task that has samples. Only an export, a summary
 //! and [`check_comparable`] read all rows.
@@ -14,6 +14,7 @@ mod changes;
 mod comparable;
 mod csv;
 mod data;
+mod difference;
 mod error;
 mod export;
 mod junit;
@@ -26,6 +27,7 @@ mod tally;
 
 pub use self::changes::{ChangeCursor, changes, changes_of_one_kind};
 pub use self::comparable::check_comparable;
+pub use self::difference::{Difference, difference};
 pub use self::error::ResultsError;
 pub use self::export::{Format, export};
 pub use self::list::{Order, RowFilter, list};

@@ -19,6 +19,9 @@ const NAMED_MAX: usize = 10;
 /// Limits the groups, so that grouping by a field that differs in every row cannot exhaust memory.
 const GROUPS_MAX: usize = 1000;
 
+/// A longer value is an answer, and not the name of a group.
+const GROUP_BYTES_MAX: usize = 200;
+
 /// The values of k for which papers usually report pass@k.
 const USUAL_K: [u32; 6] = [1, 2, 5, 10, 50, 100];
 
@@ -33,7 +36,7 @@ const SUSPECT_FACTOR: f64 = 3.0;
 /// The optional parts of a summary.
 #[derive(Clone, Debug, Default)]
 pub struct SummaryOptions {
-    /// The field by which rows are grouped.
+    /// The field by which rows are grouped, or `values.NAME` for one of their values.
     pub by: Option<String>,
     /// The values of k for pass@k, each at least 1. If the list is empty, the summary uses customary values, up to and
     /// including the largest k for which every row or task has enough results.
@@ -106,7 +109,14 @@ impl<'a> Sums<'a> {
         self.all.add(&record);
         if let Some(by) = self.by {
             self.first_fields.get_or_insert_with(|| record.fields.keys().map(|name| format!("`{name}`")).collect());
-            let value = record.fields.get(by).map(|value| text_of(value).into_owned());
+            let written = || record.written(by.strip_prefix("values.")?);
+            let value = record
+                .fields
+                .get(by)
+                .map(text_of)
+                .or_else(written)
+                .filter(|it| it.len() <= GROUP_BYTES_MAX)
+                .map(String::from);
             if self.groups.len() < GROUPS_MAX || self.groups.contains_key(&value) {
                 self.groups.entry(value).or_insert_with(|| Tally::new(&self.ks, self.has_samples)).add(&record);
             } else {

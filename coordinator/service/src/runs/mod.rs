@@ -15,6 +15,7 @@ use longshore_protocol::outcome::CancelledBy;
 use longshore_storage::store::runs::{Cursor, RunFilter, RunPhase};
 use longshore_wire::audit::Action;
 use longshore_wire::repositories::labels::REPOSITORY;
+use longshore_wire::run_name::{Candidate, matching};
 use longshore_wire::runs::RunList;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -38,6 +39,8 @@ pub struct Wanted {
     pub label: Option<String>,
     /// Only runs that also have this second label, `key=value`.
     pub also: Option<String>,
+    /// `false` leaves out the runs that host sandboxes, and `true` lists only those.
+    pub sandboxes: Option<bool>,
     /// The page size. The default is 50, and the maximum is 1,000.
     pub limit: Option<u32>,
     /// The `next_cursor` of the previous page.
@@ -49,7 +52,7 @@ pub struct Wanted {
 impl Service {
     /// The caller's runs, newest first.
     pub async fn runs(&self, caller: &Caller, wanted: Wanted) -> Result<RunList, ServiceError> {
-        let Wanted { name, search, state, label, also, limit, cursor, before } = wanted;
+        let Wanted { name, search, state, label, also, sandboxes, limit, cursor, before } = wanted;
         let before = match (cursor, before) {
             (Some(cursor), _) => Some(cursor.parse().map_err(ServiceError::BadRequest)?),
             (None, Some(run)) => match self.find(run).await? {
@@ -72,12 +75,25 @@ impl Service {
             _ => caller.only().map(str::to_owned),
         };
         let labels = label.into_iter().chain(also).collect();
-        let filter = RunFilter { tenant, name, search, state, labels, without: None, before };
+        let filter = RunFilter { tenant, name, search, state, labels, without: None, sandboxes, before };
         let (mut runs, last) = page(limit, |limit| self.list_runs(&filter, limit), Cursor::at).await?;
         runs.retain(|run| caller.sees_run(run));
         let next = last.map(|last| last.run);
         let next_cursor = last.map(|last| last.to_string());
         Ok(RunList { runs, next, next_cursor, warnings: Vec::new() })
+    }
+
+    /// Finds the run that the caller means by an id, a short id or a commit.
+    pub async fn run_named(&self, caller: &Caller, typed: &str) -> Result<RunId, ServiceError> {
+        if let Ok(run) = typed.parse() {
+            return Ok(run);
+        }
+        let runs = self.runs(caller, Wanted { search: Some(typed.to_owned()), ..Wanted::default() }).await?.runs;
+        match matching(typed, &runs.iter().map(Candidate::from).collect::<Vec<_>>())[..] {
+            [] => Err(ServiceError::NotFound("run")),
+            [only] => Ok(only.run),
+            _ => Err(ServiceError::BadRequest(format!("`{typed}` matches several runs"))),
+        }
     }
 
     /// Cancels a run. If a worker has already taken a step, the step ends only when that worker confirms the

@@ -87,6 +87,12 @@ pub enum Kind {
     RunnersView,
     /// The job that a runner has taken.
     TakenJob,
+    /// The counter that numbers a repository's runs.
+    RunNumber,
+    /// Whether a pipeline is failing on its repository's default branch.
+    BranchVerdict,
+    /// What people see of a sandbox after its end.
+    PastSandbox,
 }
 
 impl Kind {

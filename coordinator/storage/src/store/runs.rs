@@ -6,6 +6,7 @@ use std::str::FromStr;
 use longshore_core::journal::Millis;
 use longshore_core::view::{RunOutcome, RunSummary, RunView, StepView};
 use longshore_protocol::RunId;
+use longshore_wire::runs::is_sandbox;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +25,8 @@ pub struct RunFilter {
     pub labels: Vec<String>,
     /// Only runs that have no label with this key, which has neither `%` nor `_`.
     pub without: Option<&'static str>,
+    /// Only runs that are [sandboxes](is_sandbox), or only the others.
+    pub sandboxes: Option<bool>,
     /// Only runs that are older than this cursor.
     pub before: Option<Cursor>,
 }
@@ -38,8 +41,8 @@ impl RunFilter {
     }
 
     /// Applies the filter in memory, as [`Store::list_runs`](super::Store::list_runs) does in the database.
-    pub(crate) fn matches(&self, run: &RunSummary) -> bool {
-        let Self { tenant, name, search, state, labels, without, before } = self;
+    pub fn matches(&self, run: &RunSummary) -> bool {
+        let Self { tenant, name, search, state, labels, without, sandboxes, before } = self;
         let has = |part: String| {
             let labels = Self::SEARCHED_LABELS.iter().filter_map(|key| run.labels.get(*key));
             labels.chain([&run.name, &run.run.to_string()]).any(|text| text.to_ascii_lowercase().contains(&part))
@@ -50,6 +53,7 @@ impl RunFilter {
             && state.is_none_or(|state| state == RunPhase::of(run))
             && labels.iter().all(|label| run.label_texts().any(|text| text == *label))
             && without.is_none_or(|key| !run.labels.contains_key(key))
+            && sandboxes.is_none_or(|wanted| wanted == is_sandbox(run))
             && before.is_none_or(|before| Cursor::at(run) < before)
     }
 }

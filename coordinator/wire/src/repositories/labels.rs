@@ -37,6 +37,12 @@ pub const BRANCH: &str = "branch";
 pub const TAG: &str = "tag";
 /// The id of the event's commit.
 pub const COMMIT: &str = "commit";
+/// The title of the commit or the pull request.
+pub const TITLE: &str = "title";
+/// The author of the commit or the pull request.
+pub const AUTHOR: &str = "author";
+/// The run's number, which counts the runs of its repository's pipelines.
+pub const NUMBER: &str = "longshore.number";
 /// The pull request's number.
 pub const PULL_REQUEST: &str = "pull_request";
 /// The pull request's target branch.
@@ -45,6 +51,11 @@ pub const BASE: &str = "base";
 /// The [`Trigger::order`] of a run's event; 0 for a run from before storage format 12.
 pub fn order_of(run: &RunSummary) -> u64 {
     run.labels.get(ORDER).and_then(|order| order.parse().ok()).unwrap_or(0)
+}
+
+/// What people call a run: `ci #12`, or without a number `ci 3fa9c2d1`.
+pub fn short_name(run: &RunSummary) -> String {
+    format!("{} {}", run.name, run.labels.get(NUMBER).map_or_else(|| run.run.short(), |number| format!("#{number}")))
 }
 
 /// The id of a run's repository.
@@ -91,8 +102,8 @@ impl Trigger {
             (BRANCH, self.branch()),
             (TAG, self.tag()),
             (COMMIT, Some(&self.commit)),
-            ("author", Some(&self.author)),
-            ("title", Some(&self.title)),
+            (AUTHOR, Some(&self.author)),
+            (TITLE, Some(&self.title)),
             (PULL_REQUEST, number.as_deref()),
             (BASE, self.pull.as_ref().map(|pull| &*pull.base)),
             (EVENT_ID, Some(&id)),

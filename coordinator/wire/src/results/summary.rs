@@ -172,7 +172,7 @@ pub struct Mean {
 }
 
 /// 95 % of a normal distribution lie within this many standard deviations.
-const Z: f64 = 1.959_963_984_540_054;
+pub const Z: f64 = 1.959_963_984_540_054;
 
 /// The share of the scored rows that passed, with its 95 % confidence interval. All values range from 0 to 1.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]

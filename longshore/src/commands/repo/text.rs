@@ -75,7 +75,8 @@ pub(super) fn whole(view: &RepositoryView, events: &[Trigger]) -> String {
         let mut table = Table::new(["when", "event", "of", "commit", "what came of it"].map(|it| (it, Align::Left)));
         for event in events {
             let commit = event.commit.chars().take(10).collect();
-            let cells = [local_time(event.at_ms), event.event.word().to_owned(), subject(event), commit, result(event)];
+            let cells =
+                [local_time(event.at_ms), event.event.word().to_owned(), subject(event), commit, result(event, page)];
             table.row(cells.map(|cell| printable(&cell)));
         }
         text = format!("{text}\n{}", table.render());
@@ -122,9 +123,10 @@ fn subject(event: &Trigger) -> String {
     }
 }
 
-fn result(event: &Trigger) -> String {
+fn result(event: &Trigger, page: &str) -> String {
+    let root = page.rsplit_once("/repositories/").unwrap_or_default().0;
     let of_file = |Started { file, run, messages }: &Started| match run {
-        Some(run) => format!("{file}: run {run}"),
+        Some(run) => format!("{file}: run {root}/runs/{run}"),
         None => messages.lines().next().unwrap_or_default().to_owned(),
     };
     match (event.state, &event.reason) {

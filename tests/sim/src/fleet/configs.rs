@@ -29,6 +29,7 @@ impl Fleet {
             longshore_coordinator::Config::new("sim", StateLocation::Open(store), self.0.dir.join("blobs"));
         config.tokens = Tokens::new(TENANTS.map(|tenant| (tenant.to_owned(), tenant.to_owned()))).with_admin(ADMIN);
         config.sandboxes = self.0.has_sandboxes.then(|| SandboxConfig {
+            history: 0,
             image: self.0.image.reference().to_owned(),
             pool: PoolName::default(),
             memory_bytes: 512 << 20,

@@ -4,6 +4,8 @@ use longshore_core::journal::Entry;
 use longshore_core::view::{RunSummary, RunView, StepView};
 use longshore_pipeline::RowId;
 use longshore_protocol::{RunId, StepName};
+use longshore_wire::repositories::labels::RUNNER;
+use longshore_wire::runs::SANDBOX_LABEL;
 use sqlx::QueryBuilder;
 
 use super::super::Db;
@@ -15,7 +17,7 @@ impl SqlStore {
     /// Lists runs, newest first. If the filter has no name, state or label, this query also works on files of older
     /// formats, which are never migrated.
     pub(super) async fn list_runs(&self, filter: &RunFilter, limit: u32) -> Result<Vec<RunSummary>, StoreError> {
-        let RunFilter { tenant, name, search, state, labels, without, before } = filter;
+        let RunFilter { tenant, name, search, state, labels, without, sandboxes, before } = filter;
         if [tenant, name, search].into_iter().flatten().chain(labels).any(|text| text.contains('\0')) {
             return Ok(Vec::new()); // Postgres rejects text that contains a NUL
         }
@@ -46,9 +48,14 @@ impl SqlStore {
         for label in labels {
             query.push(" AND run IN (SELECT run FROM labels WHERE label = ").push_bind(label.clone()).push(")");
         }
+        let has = |key: &'static str| {
+            format!("EXISTS (SELECT 1 FROM labels WHERE labels.run = runs.run AND label LIKE '{key}=%')")
+        };
         if let Some(key) = without {
-            query.push(" AND NOT EXISTS (SELECT 1 FROM labels WHERE labels.run = runs.run AND label LIKE ");
-            query.push_bind(format!("{key}=%")).push(")");
+            query.push(format!(" AND NOT {}", has(key)));
+        }
+        if let Some(wanted) = sandboxes {
+            query.push(format!(" AND ({} AND NOT {}) = {wanted}", has(SANDBOX_LABEL), has(RUNNER)));
         }
         if let Some(before) = before {
             query.push(" AND (submitted_at_ms, run) < (").push_bind(sql(before.submitted_at_ms));

@@ -1,0 +1,32 @@
+//! The requests about outgoing webhooks.
+
+use longshore_wire::webhooks::{Delivery, DeliveryList, NewWebhook, Webhook, WebhookList, WebhookRequest};
+use reqwest::Method;
+
+use crate::api::{Client, path_segment, read};
+use crate::error::ClientError;
+use crate::transport::{Payload, Request};
+
+impl Client {
+    /// Adds a webhook.
+    pub async fn add_webhook(&self, webhook: &WebhookRequest) -> Result<NewWebhook, ClientError> {
+        let body = serde_json::to_vec(webhook).expect("words have no failing serializers");
+        read(self.send(Request::new(Method::POST, "/v1/webhooks").payload(Payload::Json(body))).await?).await
+    }
+
+    /// Lists the webhooks.
+    pub async fn webhooks(&self) -> Result<Vec<Webhook>, ClientError> {
+        self.get("/v1/webhooks".to_owned()).await.map(|WebhookList { webhooks }| webhooks)
+    }
+
+    /// A webhook's newest delivery.
+    pub async fn last_delivery(&self, id: &str) -> Result<Option<Delivery>, ClientError> {
+        let mut list: DeliveryList = self.get(format!("/v1/webhooks/{}/deliveries?limit=1", path_segment(id)?)).await?;
+        Ok(list.deliveries.pop())
+    }
+
+    /// Removes a webhook.
+    pub async fn remove_webhook(&self, id: &str) -> Result<(), ClientError> {
+        self.send(Request::new(Method::DELETE, format!("/v1/webhooks/{}", path_segment(id)?))).await.map(drop)
+    }
+}
