@@ -142,6 +142,10 @@ impl Diagnostics {
         }
     }
 
+    pub(super) fn has_error_at(&self, offset: usize) -> bool {
+        self.found.iter().any(|diagnostic| diagnostic.offset() == Some(offset))
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.found.is_empty()
     }

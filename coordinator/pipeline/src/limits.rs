@@ -187,6 +187,11 @@ fn no_typographic_quote(what: &str, text: &str) -> Check {
     }
 }
 
+/// Whether a program is a POSIX shell.
+pub(super) fn is_shell(program: &str) -> bool {
+    matches!(program.rsplit('/').next(), Some("sh" | "ash" | "bash" | "dash" | "ksh" | "zsh"))
+}
+
 pub(super) fn command(command: &Command) -> Check {
     match command {
         Command::Script { script, shell } => {

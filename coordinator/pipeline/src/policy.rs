@@ -47,7 +47,10 @@ fn read(text: &str, diagnostics: &mut Diagnostics) -> Option<Policy> {
         return None;
     }
     let root = tree::parse(text, diagnostics)?;
-    let value = shape::node(&root, &keys::schema_of::<Policy>(), "the policy", diagnostics)?;
+    let value = shape::check(&root, &schema(), "the policy", diagnostics)?;
+    let mut of_runners = root.get("runners").map(crate::runner_policy::checks).unwrap_or_default();
+    // A value of the wrong kind already has its error.
+    of_runners.retain(|(_, node)| !diagnostics.has_error_at(node.head().start));
     let mut check = |checked: Result<(), String>, span| {
         checked.map_err(|message| diagnostics.add(Diagnostic::new(message).at(span, "invalid value"))).ok()
     };
@@ -59,12 +62,18 @@ fn read(text: &str, diagnostics: &mut Diagnostics) -> Option<Policy> {
             check(PoolRules::check_pattern(pattern.text()), pattern.span.clone());
         }
     }
-    for (checked, node) in root.get("runners").map(crate::runner_policy::checks).unwrap_or_default() {
+    for (checked, node) in of_runners {
         check(checked, node.span.clone());
     }
     let policy = Policy::deserialize(value);
     check(policy.as_ref().map(drop).map_err(ToString::to_string), root.head());
     policy.ok()
+}
+
+fn schema() -> serde_json::Value {
+    let mut schema = keys::schema_of::<Policy>();
+    crate::runner_policy::add_examples(&mut schema["properties"]["runners"]["properties"]);
+    schema
 }
 
 /// Checks a tenant's pipeline against the policy, and returns up to `BREACHES_MAX` violations.

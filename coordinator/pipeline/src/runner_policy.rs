@@ -2,6 +2,7 @@
 
 use longshore_protocol::PoolName;
 use longshore_protocol::features::HostPattern;
+use serde_json::{Value as Json, json};
 
 use crate::limits::{self, Check};
 use crate::syntax::tree::Node;
@@ -29,6 +30,17 @@ pub(crate) fn checks(runners: &Node) -> Vec<(Check, &Node)> {
     let hosts = values("network").filter_map(|network| network.get("allow")).flat_map(Node::items);
     add(hosts.collect(), |text| text.parse::<HostPattern>().map(drop));
     all
+}
+
+/// Marks the keys whose values have their own syntax, so that hints show that syntax. `keys` are those of `runners`.
+pub(crate) fn add_examples(keys: &mut Json) {
+    keys["gitea"]["examples"] = json!(["/usr/local/bin/gitea-runner"]);
+    keys["github"]["examples"] = json!(["https://example.org/actions-runner.tar.gz"]);
+    keys["registry_mirror"]["examples"] = json!(["https://mirror.example.org"]);
+    let label = &mut keys["labels"]["additionalProperties"]["properties"];
+    label["memory"]["examples"] = json!(["4GiB"]);
+    label["network"]["examples"] = json!(["internet", {"allow": ["example.org"]}]);
+    label["warm"]["items"]["examples"] = json!(["~/.cache"]);
 }
 
 fn begins(text: &str, starts: &[&str]) -> Check {

@@ -11,9 +11,9 @@ pub fn duration_ms(text: &str) -> Result<u64, String> {
         let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
         let (number, tail) = rest.split_at(digits);
         let Some(unit) = tail.chars().next() else {
-            return Err(format!(
-                "`{text}` has no unit at the end: write for example `{text}s`, `{text}m` or `{text}h`"
-            ));
+            let unused = units.rev().take(3).map(|(letter, _)| format!("`{text}{letter}`"));
+            let examples = one_of(unused).unwrap_or_else(|| "`1h30m`".to_owned());
+            return Err(format!("`{text}` has no unit at the end: write for example {examples}"));
         };
         let Ok(number) = number.parse::<u64>() else {
             return Err(format!("`{text}` is not a duration: write whole numbers with units, for example `1h30m`"));
@@ -42,18 +42,40 @@ pub fn size_bytes(text: &str) -> Result<u64, String> {
         "KiB" => 10,
         "MiB" => 20,
         "GiB" => 30,
-        other => {
-            let unit = match other.to_ascii_lowercase().as_str() {
-                "k" | "kb" | "kib" => "KiB",
-                "g" | "gb" | "gib" => "GiB",
-                _ => "MiB",
-            };
-            let number = if digits == 0 { "512" } else { number };
-            return Err(format!("`{text}` is not a size: write KiB, MiB or GiB, for example `{number}{unit}`"));
+        _ => {
+            return Err(format!("`{text}` is not a size: write KiB, MiB or GiB, for example `{}`", size_example(text)));
         }
     };
     let number = number.parse::<u64>().map_err(|_| format!("`{text}` is not a size: write for example `512MiB`"))?;
     number.checked_mul(1 << shift).ok_or_else(|| format!("`{text}` is more than any machine has"))
+}
+
+/// A valid size that is close to what an invalid one, such as `1.5GB` or `2Gi`, probably means.
+pub(crate) fn size_example(text: &str) -> String {
+    const KIB: f64 = 1024.0;
+    let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len()));
+    let Some(number) = number.parse::<f64>().ok().filter(|number| (0.001..1e15).contains(number)) else {
+        return "512MiB".to_owned();
+    };
+    let mib = match unit.trim().to_ascii_lowercase().chars().next() {
+        Some('k') => return format!("{}KiB", number.ceil()),
+        Some('g') => number * KIB,
+        Some('t') => number * KIB * KIB,
+        Some('b') => number / KIB / KIB,
+        // Without a unit, a very large number counts bytes, and a small one gigabytes.
+        None if number >= KIB * KIB => number / KIB / KIB,
+        None if number < 64.0 => number * KIB,
+        _ => number,
+    };
+    let gib = mib.ceil() / KIB;
+    if gib.fract() > 0.0 { format!("{}MiB", mib.ceil()) } else { format!("{gib}GiB") }
+}
+
+/// Joins alternatives as `a, b or c`. Returns `None` if there are none.
+pub(crate) fn one_of(alternatives: impl Iterator<Item = String>) -> Option<String> {
+    let mut others: Vec<_> = alternatives.collect();
+    let last = others.pop()?;
+    Some(if others.is_empty() { last } else { format!("{} or {last}", others.join(", ")) })
 }
 
 /// Parses the whole number under a key.

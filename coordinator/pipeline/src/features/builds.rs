@@ -19,6 +19,7 @@ pub(crate) type RawImage = Either<String, RawBuild>;
 /// An image that the worker builds from a Dockerfile.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(extend("examples" = ["debian:bookworm", {"build": "."}]))]
 pub(crate) struct RawBuild {
     /// The directory with the Dockerfile and its files, relative to the pipeline file.
     pub(crate) build: String,

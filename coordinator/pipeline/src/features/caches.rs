@@ -12,8 +12,10 @@ use crate::syntax::tree::Node;
 /// A directory that stays on the host.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(extend("examples" = [{"path": "/root/.cache"}]))]
 pub(crate) struct RawCacheDir {
     /// The absolute path at which the step sees the directory.
+    #[schemars(extend("examples" = ["/root/.cache"]))]
     pub(crate) path: String,
     /// Your steps with the same key share the directory. The default key is the path.
     pub(crate) key: Option<String>,

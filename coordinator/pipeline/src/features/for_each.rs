@@ -28,6 +28,7 @@ pub(crate) type RawForEach = Either<String, RawRows>;
 /// `step`.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(extend("examples" = ["tasks.jsonl", {"range": 100}]))]
 pub(crate) struct RawRows {
     /// A Parquet, JSON, JSON lines, CSV or TSV file, or a directory of shards. The path is relative to the pipeline
     /// file, or names one of the outputs of `step`.
@@ -35,6 +36,7 @@ pub(crate) struct RawRows {
     /// The step that writes `file`. The step with `for_each` waits for it.
     pub(crate) step: Option<String>,
     /// A number N, which gives the rows `{"n": 1}` to `{"n": N}`, or a list with the first and the last number.
+    #[schemars(extend("examples" = [100, [0, 99]]))]
     range: Option<Either<Templated<u64>, Vec<Templated<i64>>>>,
     /// The field that identifies a row; the row's number by default.
     key: Option<String>,

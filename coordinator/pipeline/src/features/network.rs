@@ -29,8 +29,10 @@ pub(crate) enum RawNetwork {
 /// `none`, `internet`, `bridge`, or a list of the host names that the step can reach.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(extend("examples" = ["internet", {"allow": ["example.org"]}, "none"]))]
 pub(crate) struct RawAllowList {
     /// The allowed hosts, each written as `example.org`, `*.example.org` or `example.org:443`.
+    #[schemars(extend("examples" = [["example.org"]]))]
     allow: Vec<String>,
 }
 

@@ -14,6 +14,7 @@ use crate::syntax::tree::Node;
 /// Outputs of another step.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(extend("examples" = [{"from": "build", "target": "/app"}]))]
 pub(crate) struct RawInput {
     /// The step that produces the outputs. If it has a matrix, each instance gets its own directory in `target`, unless
     /// the receiving step's own matrix values select a single instance.
@@ -22,6 +23,7 @@ pub(crate) struct RawInput {
     pub(crate) path: Option<String>,
     /// The absolute path of the directory that receives the file, or the directory's content. It is created if it is
     /// missing.
+    #[schemars(extend("examples" = ["/app"]))]
     pub(crate) target: String,
 }
 

@@ -12,12 +12,16 @@ use crate::reader::Reader;
 use crate::syntax::scalars::{Either, Scalar};
 use crate::syntax::tree::Node;
 
+const NAME_EXAMPLE: &str = "registry.example.org/app:1.0";
+
 /// Where an image goes, and how its settings change.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(extend("examples" = [{"to": NAME_EXAMPLE}]))]
 pub(crate) struct RawPush {
     /// `HOST/REPOSITORY:TAG`, or a list of such names that differ only in their tags.
     #[expect(dead_code, reason = "the names are read with their places")]
+    #[schemars(extend("examples" = [NAME_EXAMPLE], "items" = {"type": "string", "examples": [NAME_EXAMPLE]}))]
     to: Either<String, Vec<String>>,
     /// The account at the registry. Without one the push is anonymous.
     login: Option<RawLogin>,
@@ -26,6 +30,7 @@ pub(crate) struct RawPush {
     /// Replaces the image's `CMD`.
     command: Option<Vec<Scalar>>,
     /// Replaces the image's `WORKDIR`.
+    #[schemars(extend("examples" = ["/app"]))]
     workdir: Option<String>,
     /// Replaces the image's `USER`.
     user: Option<Scalar>,
@@ -40,10 +45,12 @@ pub(crate) struct RawPush {
 /// An account at a registry.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(extend("examples" = [{"user": "bot", "secret": "REGISTRY_TOKEN"}]))]
 struct RawLogin {
     /// The user name.
     user: Scalar,
     /// The name of the secret that has the password or the access token.
+    #[schemars(extend("examples" = ["REGISTRY_TOKEN"]))]
     secret: String,
 }
 

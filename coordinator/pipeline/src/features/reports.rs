@@ -12,6 +12,7 @@ use crate::syntax::tree::Node;
 /// The step's test reports, by format.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(extend("examples" = [{"junit": "junit.xml"}]))]
 pub(crate) struct RawReports {
     /// JUnit XML files: one pattern or a list of patterns, written as under `outputs`.
     junit: Either<String, Vec<String>>,

@@ -17,12 +17,16 @@ use crate::syntax::tree::Node;
 /// A secret under another name, or as a file.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(extend("examples" = ["NPM_TOKEN", {"name": "KEY", "file": "/run/secrets/key"}]))]
 pub(crate) struct RawSecret {
     /// The secret's name.
+    #[schemars(extend("examples" = ["NPM_TOKEN"]))]
     pub(crate) name: String,
     /// The environment variable in which the command gets the secret. The default is the secret's own name.
+    #[schemars(extend("examples" = ["TOKEN"]))]
     pub(crate) env: Option<String>,
     /// The absolute path at which the command reads the secret. Without `file`, the secret is an environment variable.
+    #[schemars(extend("examples" = ["/run/secrets/key"]))]
     pub(crate) file: Option<String>,
 }
 

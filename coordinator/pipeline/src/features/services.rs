@@ -17,8 +17,10 @@ use crate::syntax::tree::Node;
 /// A container beside a step.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(extend("examples" = [{"name": "db", "image": "postgres"}]))]
 pub(crate) struct RawService {
     /// The host name by which the step and the other services reach the service.
+    #[schemars(extend("examples" = ["db"]))]
     pub(crate) name: String,
     /// The service's image, or how to build it.
     pub(crate) image: RawImage,
@@ -27,6 +29,7 @@ pub(crate) struct RawService {
     pub(crate) command: Vec<Scalar>,
     /// The service's environment variables. It does not get those of the step.
     #[serde(default)]
+    #[schemars(extend("examples" = [{"NAME": "value"}]))]
     pub(crate) env: IndexMap<String, Scalar>,
     /// The readiness check that must succeed before the step's command starts.
     pub(crate) ready: Option<RawReady>,
@@ -41,6 +44,7 @@ pub(crate) struct RawService {
 /// How a service shows that it is ready: one of `command`, `port` and `http`.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(extend("examples" = [{"port": 5432}, {"command": "pg_isready"}]))]
 pub(crate) struct RawReady {
     /// A script, or a program and its arguments, that exits with 0 in the service's container.
     pub(crate) command: Option<Either<String, Vec<Scalar>>>,
@@ -48,6 +52,7 @@ pub(crate) struct RawReady {
     #[schemars(range(min = 1))]
     pub(crate) port: Option<u16>,
     /// A URL that responds with a status below 400, such as `http://web:8080/health`.
+    #[schemars(extend("examples" = ["http://localhost:8080/health"]))]
     pub(crate) http: Option<String>,
     /// How long the service may take to become ready; `2m` by default.
     pub(crate) timeout: Option<Templated<DurationText>>,
@@ -134,6 +139,8 @@ fn read_probe(
         }
         (None, Some(port), None) => Ok(Probe::Port(port)),
         (None, None, Some(url)) => http(service, &reader.render(url, node.get("http"), values)?),
+        // The schema check has already refused the value of the probe.
+        (None, None, None) if ["command", "port", "http"].iter().any(|key| node.get(key).is_some()) => return None,
         _ => Err("`ready` needs one of `command`, `port` and `http`".to_owned()),
     };
     reader.check(probe.and_then(|probe| check_probe(&probe).map(|()| probe)), Some(node))

@@ -44,6 +44,7 @@ const ULIMITS: [&str; 15] = [
 #[serde(deny_unknown_fields)]
 pub(crate) struct RawResources {
     /// CPU time in cores: 0.5 is half a core.
+    #[schemars(extend("examples" = [0.5, 2]))]
     pub(crate) cpus: Option<Templated<f64>>,
     /// Memory, including swap.
     pub(crate) memory: Option<Templated<SizeText>>,
@@ -59,6 +60,7 @@ pub(crate) struct RawResources {
     pub(crate) shm: Option<Templated<SizeText>>,
     /// Directories in memory, each with its size: `/tmp: 1GiB`.
     #[serde(default)]
+    #[schemars(extend("examples" = [{"/tmp": "1GiB"}]))]
     pub(crate) tmpfs: IndexMap<String, Templated<SizeText>>,
     /// Limits of each process, a number or `unlimited`: `nofile: 65536`.
     #[serde(default)]

@@ -5,6 +5,7 @@ use longshore_protocol::job::Command;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use crate::diagnostic::Diagnostic;
 use crate::limits::{self, Check};
 use crate::matrix::{Values, instance_name};
 use crate::reader::Reader;
@@ -13,16 +14,23 @@ use crate::syntax::tree::Node;
 /// The matrix value that tells a step's parts apart.
 pub const PART: &str = "part";
 
-/// A cached part could come from another division than the other parts. The other keys leave no command to extend.
-const EXCLUDED_KEYS: [&str; 4] = ["cache", "for_each", "push", "entrypoint"];
+/// The keys that a step with `split` cannot have, each with a hint. A cached part could come from another division than
+/// the other parts. The other keys leave no command to extend.
+const EXCLUDED_KEYS: [(&str, &str); 4] = [
+    ("cache", "cache the build in another step, and start this one `from` it"),
+    ("for_each", "remove `split`: the rows already spread over the workers"),
+    ("push", "remove `split`: a push runs no tests"),
+    ("entrypoint", "remove it, and name the program under `command`"),
+];
 
 /// In `pytest --collect-only | grep ::`, a file that cannot be imported would otherwise drop out of a passing run.
 const PIPEFAIL: &str = "(set -o pipefail) 2>/dev/null || { echo 'longshore: this shell hides failures in a pipe; \
-    filter with `split.containing`, or write `shell: [bash, -e]`' >&2; exit 2; }; set -o pipefail\n";
+    filter with `split.containing`, or use `run` with `shell: [bash, -e]`' >&2; exit 2; }; set -o pipefail\n";
 
 /// How the step's tests are divided.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(extend("examples" = [{"parts": 4, "list": "go list ./..."}]))]
 pub(crate) struct RawSplit {
     /// How many steps share the tests.
     #[schemars(range(min = 1, max = 256))]
@@ -41,8 +49,12 @@ pub(crate) fn read(
     command: &Command,
     values: &Values,
 ) -> Option<Split> {
-    if let Some(key) = EXCLUDED_KEYS.into_iter().find(|key| step.get(key).is_some_and(|it| it.text() != "false")) {
-        return reader.check(Err(format!("a step with `split` cannot have `{key}`")), step.get(key));
+    for (key, hint) in EXCLUDED_KEYS {
+        if let Some(entry) = step.entry(key).filter(|entry| !entry.node.text().eq_ignore_ascii_case("false")) {
+            let error = Diagnostic::new(format!("a step with `split` cannot have `{key}`"));
+            reader.report(error.at(entry.key_span.clone(), "not with `split`").hint(hint));
+            return None;
+        }
     }
     // The coordinator finds a step's other parts by their names, and a very long name is shortened.
     let part = values.get(PART)?;

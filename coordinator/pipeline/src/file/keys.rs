@@ -1,5 +1,7 @@
 //! The keys of a pipeline file. These types define the JSON schema; [`shape`](super::shape) checks each file against
 //! it, and then the file is read into them. Only keys that are implemented are listed here.
+//!
+//! A key whose value has its own syntax needs `examples`, which editors and [hints](super::wrong_kind) show.
 
 use std::borrow::Cow;
 use std::iter;
@@ -50,12 +52,14 @@ pub(crate) struct RawPipeline {
     include: Option<Either<String, Vec<String>>>,
     /// Values that the submitter gives with `--set NAME=VALUE`. Templates refer to them as `parameters.NAME`.
     #[serde(default)]
+    #[schemars(extend("examples" = [{"version": {"default": "dev"}}]))]
     pub(crate) parameters: IndexMap<String, RawParameter>,
     /// The name of a concurrency group. Only one of your runs in the group runs at a time. A mapping can name the group
     /// and say whether this run cancels the older ones.
     pub(crate) concurrency: Option<Either<String, RawRunGroup>>,
     /// Environment variables of every step.
     #[serde(default)]
+    #[schemars(extend("examples" = [{"NAME": "value"}]))]
     pub(crate) env: RawEnv,
     /// Settings of every step, unless the step has its own.
     #[serde(default)]
@@ -93,8 +97,10 @@ pub(crate) struct RawDefaults {
     pub(crate) image: Option<RawImage>,
     /// Environment variables of every step. A step's own `env` overrides them one by one.
     #[serde(default)]
+    #[schemars(extend("examples" = [{"NAME": "value"}]))]
     pub(crate) env: RawEnv,
     /// Working directory of the command.
+    #[schemars(extend("examples" = ["/src"]))]
     pub(crate) workdir: Option<String>,
     /// User who runs the command.
     pub(crate) user: Option<Scalar>,
@@ -116,12 +122,14 @@ pub(crate) struct RawDefaults {
     /// The pool of workers that runs steps.
     pub(crate) pool: Option<String>,
     /// The shell for `run`, with its flags but without `-c`.
+    #[schemars(extend("examples" = [["bash", "-e"]]))]
     pub(crate) shell: Option<Vec<String>>,
     /// Whether steps run even if another step failed.
     pub(crate) keep_going: Option<bool>,
     /// Whether `sudo` and other set-user-id programs work in steps.
     pub(crate) sudo: Option<bool>,
     /// When images are pulled: `missing`, `always`, or an age such as `12h`.
+    #[schemars(extend("examples" = ["missing", "always", "12h"]))]
     pub(crate) pull: Option<String>,
     /// Whether steps always get a new container.
     pub(crate) fresh: Option<bool>,
@@ -140,6 +148,7 @@ pub(crate) struct RawDefaults {
 /// One command in one container.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(extend("examples" = [{"name": "test", "image": "gcc", "run": "make test"}]))]
 pub(crate) struct RawStep {
     /// The step's name, unique in the file: up to 100 characters in any language, except `/ \ [ ] * ? ~ | $`.
     pub(crate) name: String,
@@ -161,8 +170,10 @@ pub(crate) struct RawStep {
     pub(crate) command: Option<Vec<Scalar>>,
     /// Environment variables of this step. They override those of the pipeline and of `defaults`.
     #[serde(default)]
+    #[schemars(extend("examples" = [{"NAME": "value"}]))]
     pub(crate) env: RawEnv,
     /// Working directory of the command: absolute, created if missing; the image's by default.
+    #[schemars(extend("examples" = ["/src"]))]
     pub(crate) workdir: Option<String>,
     /// User who runs the command: a name or an id, optionally with `:group`; the image's by default.
     pub(crate) user: Option<Scalar>,
@@ -174,17 +185,20 @@ pub(crate) struct RawStep {
     /// Files and directories that are collected from the step, even if it fails: paths or patterns, relative to
     /// `workdir`.
     #[serde(default)]
+    #[schemars(extend("examples" = [["dist/", "*.log"]]))]
     pub(crate) outputs: Vec<String>,
     /// Files that say how each test ended. They are read even if the step fails.
     pub(crate) reports: Option<RawReports>,
     /// Runs the step as several parts, each with a share of its tests that takes about as long as the others.
     pub(crate) split: Option<RawSplit>,
     /// `true`, or a question: the step waits until a person approves it.
+    #[schemars(extend("examples" = [true, "Deploy to production?"]))]
     pub(crate) approval: Option<Either<bool, String>>,
     /// Whether the run continues and can pass even if the step fails; `false` by default.
     pub(crate) allow_failure: Option<Templated<bool>>,
     /// When the step runs: `passed` (the default), `failed`, `always`, or an expression over outcomes, values and
     /// parameters.
+    #[schemars(extend("examples" = ["always", "git.branch == 'main'"]))]
     pub(crate) when: Option<Scalar>,
     /// Patterns of files. The step is skipped for a push or a pull request that changes none of them.
     #[expect(dead_code, reason = "patterns are read with their places")]
@@ -207,6 +221,7 @@ pub(crate) struct RawStep {
     /// Runs the step once for each combination of these values. Each key has a list, a template that evaluates to a
     /// list, or named cases with values of their own. `exclude` removes combinations, and `include` extends or adds
     /// combinations.
+    #[schemars(extend("examples" = [{"cc": ["gcc", "clang"]}]))]
     pub(crate) matrix: Option<RawMatrix>,
     /// Runs the step, and those that continue from it, once for each row of a file, of a range or of another step's
     /// output. A failed row cancels nothing.
@@ -240,6 +255,7 @@ pub(crate) struct RawStep {
     /// The pool of workers that runs the step; `default` by default.
     pub(crate) pool: Option<String>,
     /// The shell for `run`, with its flags but without `-c`; `[/bin/sh, -e]` by default.
+    #[schemars(extend("examples" = [["bash", "-e"]]))]
     pub(crate) shell: Option<Vec<String>>,
     /// Whether the step runs even if another one failed; `false` by default.
     pub(crate) keep_going: Option<bool>,
@@ -250,6 +266,7 @@ pub(crate) struct RawStep {
     pub(crate) sudo: Option<bool>,
     /// When the step's image, the images of its services and the base images of its builds are pulled: `missing`,
     /// `always`, or an age such as `12h`. The default is the worker's `--pull`.
+    #[schemars(extend("examples" = ["missing", "always", "12h"]))]
     pub(crate) pull: Option<String>,
     /// Whether the step always gets a new container, and never one that another step or row has used; `false` by
     /// default.
@@ -266,10 +283,12 @@ impl RawStep {
 /// A local directory for the container.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(extend("examples" = [{"path": ".", "target": "/src"}]))]
 pub(crate) struct RawSource {
     /// The directory, relative to the pipeline file.
     pub(crate) path: String,
     /// The absolute path in the container that receives the directory's content. It is created if it is missing.
+    #[schemars(extend("examples" = ["/src"]))]
     pub(crate) target: String,
 }
 
@@ -284,6 +303,7 @@ pub(crate) enum RawCache {
 /// How a step is cached.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(extend("examples" = [true, {"files": ["Cargo.lock"]}]))]
 pub(crate) struct RawCacheRule {
     /// A string that replaces the content of the step's sources in the cache key. Each step needs a different one.
     pub(crate) key: Option<String>,
@@ -320,14 +340,17 @@ pub(crate) enum RawRetry {
 /// When a failed command is retried.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(extend("examples" = [2, {"max": 2, "backoff": "10s"}]))]
 pub(crate) struct RawRetryRule {
     /// How many retries, 0 to 10.
     #[schemars(range(max = 10))]
     pub(crate) max: u32,
     /// The failures that are retried: exit statuses, `failed` (any exit status), `signaled`, `timed_out`, `oom_killed`;
     /// all by default.
+    #[schemars(extend("examples" = [[75, "oom_killed"]]))]
     pub(crate) on: Option<Vec<Scalar>>,
     /// How long to wait before the first retry; no wait by default. The wait doubles with each further retry.
+    #[schemars(extend("examples" = ["10s", "5m"]))]
     pub(crate) backoff: Option<DurationText>,
 }
 
@@ -356,6 +379,7 @@ pub(crate) enum RawConcurrency {
 /// A concurrency group with its limit.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(extend("examples" = ["deploy", {"group": "deploy", "max": 3}]))]
 pub(crate) struct RawGroup {
     /// The group's name: up to 200 characters. Each tenant has its own groups.
     pub(crate) group: String,
@@ -406,6 +430,9 @@ impl Transform for NoNull {
                     }
                 }
             }
+        }
+        if let Some(words) = schema.get_mut("enum").and_then(|words| words.as_array_mut()) {
+            words.retain(|word| !word.is_null());
         }
         schema.remove("default");
         transform_subschemas(self, schema);

@@ -15,6 +15,7 @@ type RawValues = IndexMap<String, Scalar>;
 /// A value that the submitter gives.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(extend("examples" = [{"default": "dev"}]))]
 pub(crate) struct RawParameter {
     /// The parameter's type: `boolean` if the default is `true` or `false`, else `string`.
     #[serde(rename = "type")]
@@ -39,6 +40,7 @@ pub(crate) enum ParameterKind {
 /// A concurrency group of runs.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(extend("examples" = ["deploy", {"group": "ci", "cancel": true}]))]
 pub(crate) struct RawRunGroup {
     /// The group's name: up to 200 characters. Each tenant has its own groups.
     pub(crate) group: String,

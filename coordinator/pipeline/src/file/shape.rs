@@ -3,19 +3,42 @@
 
 use serde_json::{Map, Number, Value as Json};
 
-use super::{keys, unknown};
+use super::{keys, unknown, wrong_kind};
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::expression::OPEN;
 use crate::syntax::scalars::TEMPLATE_PATTERN;
 use crate::syntax::tree::{Entry, Node, Value};
 
-/// Returns `None`, after reporting an error, if the tree is unusable.
-pub(super) fn shape(root: &Node, diagnostics: &mut Diagnostics) -> Option<Json> {
-    node(root, keys::schema(), "the pipeline", diagnostics)
+/// The value that is being checked.
+#[derive(Clone, Copy)]
+pub(super) struct Subject<'a> {
+    /// The value's name in error messages.
+    pub(super) name: &'a str,
+    /// The key of the value, or of the list that it is an entry of.
+    pub(super) key: &'a str,
+    /// The schemas of all keys of the mapping that has `key`.
+    pub(super) siblings: &'a Json,
 }
 
-/// Checks one node against its schema. `what` is the node's name in error messages.
-pub(crate) fn node(node: &Node, schema: &Json, what: &str, diagnostics: &mut Diagnostics) -> Option<Json> {
+/// Returns `None`, after reporting an error, if the tree is unusable.
+pub(super) fn shape(root: &Node, diagnostics: &mut Diagnostics) -> Option<Json> {
+    check(root, keys::schema(), "the pipeline", diagnostics)
+}
+
+/// Checks a tree against a schema. `name` is the tree's name in error messages.
+pub(crate) fn check(root: &Node, schema: &Json, name: &str, diagnostics: &mut Diagnostics) -> Option<Json> {
+    node(root, schema, Subject { name, key: "", siblings: &Json::Null }, diagnostics)
+}
+
+/// Whether the schema accepts a value. A hint asks this before it suggests the value.
+pub(super) fn fits(value: &Node, schema: &Json) -> bool {
+    let mut errors = Diagnostics::default();
+    check(value, schema, "", &mut errors);
+    errors.is_empty()
+}
+
+fn node(node: &Node, schema: &Json, subject: Subject<'_>, diagnostics: &mut Diagnostics) -> Option<Json> {
+    let what = subject.name;
     if let Some(words) = words(schema) {
         return word(node, &words, what, diagnostics);
     }
@@ -23,7 +46,7 @@ pub(crate) fn node(node: &Node, schema: &Json, what: &str, diagnostics: &mut Dia
     let fits = |kind: &str| kinds.contains(&kind);
     match &node.value {
         Value::Map(entries) if fits("object") => map(node, entries, schema, what, diagnostics),
-        Value::List(items) if fits("array") => list(items, schema, what, diagnostics),
+        Value::List(items) if fits("array") => list(items, schema, subject, diagnostics),
         Value::Scalar { text, .. } if node.kind() == "a string" && fits("string") => Some(Json::String(text.clone())),
         Value::Scalar { text, .. } if text.contains(OPEN) && is_number_or_template(schema) => {
             Some(Json::String(text.clone()))
@@ -34,9 +57,9 @@ pub(crate) fn node(node: &Node, schema: &Json, what: &str, diagnostics: &mut Dia
             "a number" if fits("number") || fits("integer") => number(node, text, schema, what, diagnostics),
             "nothing" if fits("null") => Some(Json::Bool(true)),
             "a boolean" if fits("boolean") => Some(Json::Bool(text.eq_ignore_ascii_case("true"))),
-            _ => wrong_kind(node, schema, what, diagnostics),
+            _ => report_kind(node, schema, subject, diagnostics),
         },
-        _ => wrong_kind(node, schema, what, diagnostics),
+        _ => report_kind(node, schema, subject, diagnostics),
     }
 }
 
@@ -50,10 +73,14 @@ fn map(node: &Node, entries: &[Entry], schema: &Json, what: &str, diagnostics: &
         };
         match value_schema {
             Some(value_schema) => {
-                let value = self::node(&entry.node, value_schema, &format!("`{}`", entry.key), diagnostics);
+                let name = &format!("`{}`", entry.key);
+                // A name that the user has chosen, as in a matrix, says nothing about the value.
+                let key = if properties.is_some() { &*entry.key } else { "" };
+                let subject = Subject { name, key, siblings: &schema["properties"] };
+                let value = self::node(&entry.node, value_schema, subject, diagnostics);
                 object.extend(value.map(|value| (entry.key.clone(), value)));
             }
-            None => diagnostics.add(unknown::key(entry, properties, what)),
+            None => diagnostics.add(unknown::key(entry, node, &schema["properties"], what)),
         }
     }
     let mut complete = true;
@@ -69,14 +96,15 @@ fn map(node: &Node, entries: &[Entry], schema: &Json, what: &str, diagnostics: &
     complete.then_some(Json::Object(object))
 }
 
-fn list(items: &[Node], schema: &Json, what: &str, diagnostics: &mut Diagnostics) -> Option<Json> {
-    let what = match what {
+fn list(items: &[Node], schema: &Json, subject: Subject<'_>, diagnostics: &mut Diagnostics) -> Option<Json> {
+    let name = &match subject.name {
         "`steps`" => "a step".to_owned(),
         "`sources`" => "a source".to_owned(),
         "`services`" => "a service".to_owned(),
         list => format!("an entry of {list}"),
     };
-    let values: Vec<_> = items.iter().map(|item| node(item, &schema["items"], &what, diagnostics)).collect();
+    let entry = Subject { name, siblings: &Json::Null, ..subject };
+    let values: Vec<_> = items.iter().map(|item| node(item, &schema["items"], entry, diagnostics)).collect();
     // Keep either all entries or none, because later stages find an entry's place in the file by its index.
     values.into_iter().collect::<Option<Vec<_>>>().map(Json::Array)
 }
@@ -125,10 +153,12 @@ fn word(node: &Node, words: &[&str], what: &str, diagnostics: &mut Diagnostics) 
     None
 }
 
-fn wrong_kind(node: &Node, schema: &Json, what: &str, diagnostics: &mut Diagnostics) -> Option<Json> {
+fn report_kind(node: &Node, schema: &Json, subject: Subject<'_>, diagnostics: &mut Diagnostics) -> Option<Json> {
+    let what = subject.name;
     let wanted = match kinds(schema).as_slice() {
         ["object"] => "a mapping",
-        ["array"] | ["string", "array"] | ["string", "object", "array"] => "a list",
+        ["array"] | ["string", "object", "array"] => "a list",
+        ["string", "array"] => "a string or a list",
         ["boolean"] => "true or false",
         ["integer"] => "a whole number",
         ["number"] => "a number",
@@ -146,51 +176,11 @@ fn wrong_kind(node: &Node, schema: &Json, what: &str, diagnostics: &mut Diagnost
         kind => format!("{what} must be {wanted}, not {kind}"),
     };
     let error = Diagnostic::new(message).at(node.head(), format!("expected {wanted}"));
-    diagnostics.add(match hint(node, wanted, what) {
+    diagnostics.add(match wrong_kind::hint(node, schema, subject) {
         Some(hint) => error.hint(hint),
         None => error,
     });
     None
-}
-
-/// A hint that tells the user what to write instead of a value of the wrong type.
-fn hint(node: &Node, wanted: &str, what: &str) -> Option<String> {
-    let text = node.text();
-    Some(match (wanted, node.kind()) {
-        ("a string", "a number") if matches!(what, "`timeout`" | "`queue_timeout`" | "`backoff`") => {
-            format!("add a unit: \"{text}s\", \"{text}m\" or \"{text}h\"")
-        }
-        ("a string", "a number") if matches!(what, "`memory`" | "`output_max`" | "`shm`") => {
-            format!("add a unit: \"{text}MiB\" or \"{text}GiB\"")
-        }
-        (_, "a number") if what == "`for_each`" => format!("for the numbers up to it, write `{{range: {text}}}`"),
-        (_, "a list") if what == "`for_each`" => "put the rows into a file, or a short list under `matrix`".to_owned(),
-        ("a string" | "a string or a mapping", "a number" | "a boolean") => format!("put it in quotes: \"{text}\""),
-        // Do not suggest brackets here: as a list of one item, the whole command line would be taken as a program name.
-        ("a list", "a string") if what == "`command`" && text.contains(char::is_whitespace) => {
-            if text.trim_end().contains('\n') {
-                unknown::RUN.to_owned()
-            } else {
-                format!("put a command line under `run`: `run: {text}`")
-            }
-        }
-        ("true or false", "a string" | "a list") if what == "`entrypoint`" => {
-            "put the program and its arguments under `command`: `command: [make, test]`".to_owned()
-        }
-        ("a string", "a list") if what == "`run`" => unknown::RUN.to_owned(),
-        ("a list", "a string") if text.contains([',', ':', '#', '"', '\'', '[', ']', '{', '}']) => {
-            format!("put it in brackets: [{}]", Json::from(text))
-        }
-        ("a list", "a string" | "a number") => format!("put it in brackets: [{text}]"),
-        ("a number" | "a whole number", "a string") => "write numbers without quotes and units".to_owned(),
-        ("true or false" | "true, false or a mapping", _) if matches!(text, "yes" | "on") => {
-            "did you mean `true`?".to_owned()
-        }
-        ("true or false" | "true, false or a mapping", _) if matches!(text, "no" | "off") => {
-            "did you mean `false`?".to_owned()
-        }
-        _ => return None,
-    })
 }
 
 fn is_number_or_template(schema: &Json) -> bool {
@@ -198,7 +188,7 @@ fn is_number_or_template(schema: &Json) -> bool {
 }
 
 /// The types that the schema allows. `string` is left out if it is allowed only for templates.
-fn kinds(schema: &Json) -> Vec<&str> {
+pub(super) fn kinds(schema: &Json) -> Vec<&str> {
     match &schema["type"] {
         Json::String(kind) => vec![kind],
         Json::Array(kinds) => kinds

@@ -261,7 +261,11 @@ fn comparable(left: Side<'_>, right: Side<'_>) -> Checked<()> {
 }
 
 fn ordered(left: Side<'_>, right: Side<'_>) -> Checked<()> {
-    comparable(left, right)?;
+    // Quotes would not help here, because two texts that may be numbers are refused below.
+    comparable(left, right).map_err(|refusal| match refusal.hint {
+        QUOTE_OR_NUMBER | ONE_KIND => Refusal { hint: AS_NUMBER, ..refusal },
+        _ => refusal,
+    })?;
     if left.kinds.may_be(Text) && right.kinds.may_be(Text) {
         let message = format!(
             "`{}` and `{}` are texts, and as texts 10 comes before 9",

@@ -36,8 +36,8 @@ pub(super) fn expand(
             let parent = Pairing::new(parent.map(|parent| parent.instances.as_slice()).unwrap_or_default());
             let mut own = reader.expand(&steps[at], &nodes[at], &parent, cases, diagnostics);
             if let Some(split) = &steps[at].split {
-                own.instances = parts_of(&own, split.parts).unwrap_or_else(|message| {
-                    diagnostics.add(Diagnostic::new(message).at(nodes[at].place("split"), "cannot be split"));
+                own.instances = parts_of(&own, &parent, split.parts).unwrap_or_else(|error| {
+                    diagnostics.add(error.at(nodes[at].place("split"), "cannot be split"));
                     Vec::new()
                 });
             }
@@ -55,9 +55,18 @@ pub(super) fn expand(
 }
 
 /// Multiplies the finished matrix by the parts, so that no `exclude` can drop a part with its tests.
-fn parts_of(matrix: &Expansion, parts: u16) -> Result<Vec<Values>, String> {
-    if matrix.computed.is_some() || matrix.instances.iter().any(|values| values.contains_key(PART)) {
-        return Err(format!("the matrix of a step with `split` can neither be computed nor have the name `{PART}`"));
+fn parts_of(matrix: &Expansion, parent: &Pairing<'_>, parts: u16) -> Result<Vec<Values>, Diagnostic> {
+    if matrix.computed.is_some() {
+        let error = Diagnostic::new("a step with `split` cannot have a computed matrix");
+        return Err(error.hint("write the matrix out, or remove `split`"));
+    }
+    if parent.has_name(PART) {
+        let error = Diagnostic::new(format!("a step with `split` cannot inherit the matrix name `{PART}`"));
+        return Err(error.hint(format!("start `from` a step that has neither `split` nor `{PART}` in its matrix")));
+    }
+    if matrix.instances.iter().any(|values| values.contains_key(PART)) {
+        let error = Diagnostic::new(format!("`split` adds the name `{PART}`, which the matrix already has"));
+        return Err(error.hint("use another name in the matrix"));
     }
     let with_part =
         |values: &Values, part: u16| values.clone().into_iter().chain([(PART.to_owned(), part.to_string())]).collect();

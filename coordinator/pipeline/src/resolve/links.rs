@@ -52,11 +52,11 @@ pub(super) fn of_steps(
     let shared = [root.get("env"), root.get("defaults").and_then(|defaults| defaults.get("env"))];
     let shared: Vec<_> = shared.into_iter().flatten().flat_map(Node::entries).collect();
     let shared: Vec<_> = shared.iter().flat_map(|entry| references(&entry.node, text)).collect();
-    let mut find = |name: &str, key: &str, span: Span| {
-        names.find(name, key, span).map_err(|error| diagnostics.add(error.may_follow())).ok()
-    };
     let mut links = Vec::with_capacity(steps.len());
     for (step, node) in steps.iter().zip(nodes) {
+        let mut find = |name: &str, key: &str, span: Span| {
+            names.find(&step.name, name, key, span).map_err(|error| diagnostics.add(error.may_follow())).ok()
+        };
         let items = |key| node.get(key).map(Node::items).unwrap_or_default();
         let parent = step.from.as_deref().and_then(|from| find(from, "from", node.place("from")));
         let needs = step.needs.iter().zip(items("needs"));

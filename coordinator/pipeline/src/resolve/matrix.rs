@@ -15,6 +15,7 @@ use crate::file::keys::RawStep;
 use crate::limits::MATRIX_NAMES_MAX;
 use crate::matrix::{self, ADJUSTMENTS_MAX, Values};
 use crate::row_value::uses_row;
+use crate::syntax::flow;
 use crate::syntax::tree::{Entry, Node, Value};
 
 /// The instances of a step.
@@ -61,6 +62,8 @@ impl MatrixReader<'_> {
         };
         let expansion = match read.axes.iter().map(known_values).collect::<Option<IndexMap<_, _>>>() {
             _ if !self.errors.is_empty() => Expansion::default(),
+            // The schema check has already refused every name of the matrix.
+            _ if step.matrix.as_ref().is_some_and(IndexMap::is_empty) => Expansion::default(),
             None => Expansion { instances: inherited(), computed: Some((read, known)), cases },
             Some(axes) => {
                 let none = || format!("`exclude` leaves nothing of the matrix, so `{}` would never run", step.name);
@@ -136,7 +139,12 @@ impl MatrixReader<'_> {
             }
             (_, None) => {
                 let error = Diagnostic::new(format!("`{key}` must be a list, not a string"));
-                let hint = format!("put it in brackets: [{}]", node.text());
+                let hint = if node.text().contains(OPEN) {
+                    "a template must be the whole value, and give a list: `${{ parameters.NAME | split(\",\") }}`"
+                        .to_owned()
+                } else {
+                    format!("write a list: {}", flow::of(&flow::entries(node.text()).into()))
+                };
                 return self.invalid(error.at(node.head(), "expected a list").hint(hint));
             }
         };

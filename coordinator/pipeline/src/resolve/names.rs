@@ -96,7 +96,8 @@ impl<'a> Names<'a> {
         Self { steps, instances: exact, matrices, pairings, misses: Cell::new(0) }
     }
 
-    pub(super) fn find(&self, name: &str, key: &str, span: Span) -> Result<Link, Diagnostic> {
+    /// Finds the step that the step `own` names under `key`.
+    pub(super) fn find(&self, own: &str, name: &str, key: &str, span: Span) -> Result<Link, Diagnostic> {
         let comparable = comparable(name);
         if let Some(&step) = self.steps.get(&comparable) {
             return Ok(Link { target: Target::Step(step), span });
@@ -114,6 +115,8 @@ impl<'a> Names<'a> {
         // slow.
         let instances = self.instances.keys().map(String::as_str).filter(|_| name.contains('['));
         let mut known: Vec<_> = self.steps.keys().map(|name| &**name).chain(instances).collect();
+        // A step cannot wait for itself.
+        known.retain(|other| other.split('[').next() != Some(own));
         known.sort_unstable();
         Err(error.suggest(name, known))
     }

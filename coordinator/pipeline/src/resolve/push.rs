@@ -53,7 +53,11 @@ impl Resolver<'_> {
     pub(super) fn pushing(&mut self, spec: StepSpec, raw: &RawPush, node: &Node, values: &Values) -> Option<StepSpec> {
         for entry in node.entries().iter().filter(|entry| !KEYS.contains(&&*entry.key)) {
             let error = Diagnostic::new(format!("a step with `push` cannot have `{}`", entry.key));
-            let hint = "it only pushes what it starts from: prepare the files in another step, and name that in `from`";
+            let hint = match &*entry.key {
+                "secrets" => "name the registry's secret under `push`: `login: {user: NAME, secret: SECRET}`",
+                "command" | "env" | "user" | "workdir" => "to set it in the pushed image, put it under `push`",
+                _ => "it only pushes what it starts from: prepare the files in another step, and name that in `from`",
+            };
             self.report(error.at(entry.key_span.clone(), "nothing runs here").hint(hint));
         }
         let egress = spec.features.egress.or(node.get("network").is_none().then_some(Egress::Internet));

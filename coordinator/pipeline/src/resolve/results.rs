@@ -48,15 +48,18 @@ impl Resolver<'_> {
             Condition::Expression(code) => code,
         };
         let place = node.get("when");
-        if code.chars().all(|c| c.is_ascii_alphabetic() || c == '_') && code.to_lowercase().parse::<bool>().is_err() {
+        // GitHub Actions writes its words as functions.
+        let word = code.strip_suffix("()").unwrap_or(code);
+        if word.chars().all(|c| c.is_ascii_alphabetic() || c == '_') && code.to_lowercase().parse::<bool>().is_err() {
             let error =
                 Diagnostic::new(format!("`when` must be passed, failed, always or an expression, not `{code}`"));
             let error = error.at(node.place("when"), "unknown value");
-            self.diagnostics.add(match code {
-                "manual" => error.hint("write `approval: true`"),
+            self.diagnostics.add(match word {
+                "manual" => error.hint("replace `when` by `approval: true`"),
+                "never" => error.hint("write `false`"),
                 "on_failure" | "failure" => error.hint("write `failed`"),
                 "on_success" | "success" => error.hint("write `passed`, or leave it out"),
-                _ => error.suggest(code, Condition::WORDS.map(|(word, _)| word)),
+                _ => error.suggest(word, Condition::WORDS.map(|(word, _)| word)),
             });
             return None;
         }

@@ -34,6 +34,12 @@ pub(crate) fn hint(text: &str, at: usize) -> Option<String> {
     if text[..at].lines().any(|line| line.trim_start().starts_with("//")) {
         return Some(COMMENT.to_owned());
     }
+    if text[..at].ends_with('$') && text[at..].starts_with("{{") {
+        return Some("inside `{…}` or `[…]`, put a value with a template in quotes".to_owned());
+    }
+    if is_closed_value(&text[start..at]) {
+        return Some("if this is one string, put the whole value in quotes, or on its own line after `|`".to_owned());
+    }
     match text[at..].chars().next()? {
         // If a non-ASCII space follows `key:` on the previous line, the parser reads both lines as one string.
         ':' => (text[..start].lines().rfind(|line| !line.trim().is_empty()))
@@ -42,4 +48,11 @@ pub(crate) fn hint(text: &str, at: usize) -> Option<String> {
         '@' | '`' | '%' | '*' | '&' | '!' => Some("put a value that begins with this character in quotes".to_owned()),
         _ => None,
     }
+}
+
+/// Whether the start of a line is a key with a complete list or quoted string, as in `run: [ -f x ] && make`.
+fn is_closed_value(start_of_line: &str) -> bool {
+    let value = start_of_line.split_once(": ").map_or("", |(_, value)| value.trim());
+    let is_enclosed = |(open, close): (char, char)| value.strip_prefix(open).is_some_and(|rest| rest.ends_with(close));
+    [('[', ']'), ('"', '"'), ('\'', '\'')].into_iter().any(is_enclosed)
 }

@@ -20,10 +20,13 @@ pub(crate) enum RawOn {
 /// The events that start the pipeline.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(extend("examples" = ["push", ["push", "pull_request"]]))]
 pub(crate) struct RawEvents {
     /// A branch or a tag has a new commit.
+    #[schemars(extend("examples" = [{"branches": ["main"]}]))]
     pub(super) push: Option<Switch<RawPush>>,
     /// A pull request was opened, or has a new commit.
+    #[schemars(extend("examples" = [{"branches": ["main"]}]))]
     pub(super) pull_request: Option<Switch<RawPullRequest>>,
     /// Times at which the pipeline runs on the default branch.
     #[serde(default)]
@@ -66,16 +69,20 @@ pub(crate) struct RawManual {}
 /// A time at which the pipeline runs.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(extend("examples" = [{"cron": "30 2 * * 1-5"}]))]
 pub(crate) struct RawSchedule {
     /// Minute, hour, day of the month, month and day of the week, as in `30 2 * * 1-5`.
+    #[schemars(extend("examples" = ["30 2 * * 1-5"]))]
     pub(super) cron: String,
     /// A name such as `Europe/Berlin`; `UTC` by default.
+    #[schemars(extend("examples" = ["Europe/Berlin"]))]
     pub(super) timezone: Option<String>,
 }
 
 /// What the checkout of the commit includes.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(extend("examples" = [{"history": true}]))]
 pub(crate) struct RawCheckout {
     /// Whether there is a `.git` with the commit's history and its tags; `false` by default.
     pub(super) history: Option<bool>,
@@ -99,7 +106,7 @@ impl JsonSchema for RawOn {
     fn json_schema(generator: &mut SchemaGenerator) -> Schema {
         let mut schema = RawEvents::json_schema(generator);
         schema.insert("type".to_owned(), json!(["string", "array", "object"]));
-        schema.insert("items".to_owned(), json!({ "type": "string" }));
+        schema.insert("items".to_owned(), json!({ "type": "string", "examples": ["push", "pull_request", "manual"] }));
         schema
     }
 }

@@ -73,7 +73,12 @@ impl Reader<'_> {
                 _ => {
                     let error = Diagnostic::new(format!("`{word}` is not one of {}", WORDS.join(", ")));
                     let error = error.at(node.head(), "unknown event");
-                    let hint = "a schedule and filters need a mapping: `on: {schedule: [{cron: 0 3 * * *}]}`";
+                    let hint = match word.as_str() {
+                        "workflow_dispatch" => "did you mean `manual`?",
+                        "merge_request" | "pull_request_target" => "did you mean `pull_request`?",
+                        "schedule" | "cron" => "a schedule needs a mapping: `on: {schedule: [{cron: 0 3 * * *}]}`",
+                        _ => "filters need a mapping: `on: {push: {branches: [main]}}`",
+                    };
                     self.diagnostics.add(error.hint(hint).suggest(word, WORDS));
                 }
             }
@@ -117,7 +122,8 @@ impl Reader<'_> {
 
     /// Reads the patterns under `key`. Returns `None` if the key is missing, or after an error.
     fn patterns(&mut self, mapping: &Node, key: &str) -> Option<Patterns> {
-        let list = mapping.get(key)?;
+        // The schema check reports a value that is not a list.
+        let list = mapping.get(key).filter(|list| list.kind() == "a list")?;
         let texts: Vec<&str> = list.items().iter().map(Node::text).collect();
         let Some(left) = self.bytes_left.checked_sub(texts.iter().map(|text| text.len().max(8)).sum()) else {
             self.invalid(format!("the patterns of the filters have more than {PATTERNS_BYTES_MAX} bytes"), list);

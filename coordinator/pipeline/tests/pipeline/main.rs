@@ -13,11 +13,13 @@ use miette::{GraphicalReportHandler, GraphicalTheme};
 use proptest::prelude::*;
 
 mod cases;
+mod hints;
 mod jobs;
 mod operators;
 mod paths;
 mod rows;
 mod sharing;
+mod split;
 mod triggers;
 mod warnings;
 
@@ -103,7 +105,7 @@ fn settings_for_waiting_come_from_the_step_the_defaults_or_the_pipeline() {
         ("priority: 1.5", "a whole number"),
         ("queue_timeout: 1", "add a unit"),
         ("queue_timeout: 8d", "at most `7d`"),
-        ("concurrency: 7", "put it in quotes"),
+        ("concurrency: 7", "`{group: deploy, max: 3}`"),
         ("concurrency: {group: g, max: 0}", "a whole number from 1"),
         ("concurrency: {max: 2}", "has no `group`"),
         ("concurrency: ''", "1 to 200 characters"),
@@ -385,6 +387,7 @@ fn schema_keys() -> BTreeMap<String, BTreeSet<String>> {
         ("image", &step["image"]["properties"]),
         ("inputs", &step["inputs"]["items"]["properties"]),
         ("reports", &step["reports"]["properties"]),
+        ("split", &step["split"]["properties"]),
         ("secrets", &step["secrets"]["items"]["properties"]),
         ("caches", &step["caches"]["items"]["properties"]),
         ("services", &step["services"]["items"]["properties"]),
