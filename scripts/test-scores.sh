@@ -10,4 +10,13 @@ set -euo pipefail
 # shellcheck source=scripts/lib/pytest.sh
 . "$(dirname "$0")/lib/pytest.sh"
 
-run_pytest scores rabbitmq,docker-1,docker-2 "$@"
+"$root/scripts/setup.sh" scores
+if [ "${1:-}" = short ]; then
+    # This environment has no pandas, so it also shows that the Python package works without it.
+    start_services scores rabbitmq,docker-1,docker-2
+    pytest_of scores tests/scores "$@" --ignore tests/scores/test_frames.py --ignore tests/scores/test_notebook.py
+else
+    "$root/scripts/setup.sh" data-libraries
+    start_services scores rabbitmq,docker-1,docker-2
+    pytest_of scores-libraries tests/scores "$@"
+fi

@@ -1,9 +1,15 @@
 """Fixtures that act as a user who evaluates a data set. `scripts/test-scores.sh` sets the variables."""
 
 import json
+import os
+import sys
 
 import pytest
-from harness import Longshore
+from harness import ROOT, Longshore
+
+PACKAGE = ROOT / "integrations/python"
+sys.path.insert(0, str(PACKAGE))
+os.environ |= {"HF_HUB_OFFLINE": "1", "HF_HUB_DISABLE_TELEMETRY": "1"}
 
 
 class Evaluator(Longshore):
@@ -30,3 +36,22 @@ def user(tmp_path):
     own = Evaluator(tmp_path)
     yield own
     own.stop()
+
+
+@pytest.fixture(scope="session")
+def running_up(tmp_path_factory):
+    own = Evaluator(tmp_path_factory.mktemp("up"))
+    own.start("http://", "up", "--listen", "127.0.0.1:0", "--slots", 2, "--failed-for", 0, token=None)
+    yield own
+    own.stop()
+
+
+@pytest.fixture
+def up(running_up, tmp_path, monkeypatch):
+    """A `longshore up` that the Python package finds by itself, in this process and in its children."""
+    monkeypatch.delenv("LONGSHORE_COORDINATOR", raising=False)
+    monkeypatch.delenv("LONGSHORE_TOKEN", raising=False)
+    monkeypatch.setenv("LONGSHORE_STATE", running_up.env["LONGSHORE_STATE"])
+    monkeypatch.setenv("PYTHONPATH", str(PACKAGE))
+    monkeypatch.chdir(tmp_path)
+    return running_up

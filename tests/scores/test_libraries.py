@@ -10,7 +10,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from harness import ADMIN, AS_ROOT, ROOT
+from harness import ADMIN, AS_ROOT
 
 FILES = [f"{name}.parquet" for name in ["snappy", "zstd", "gzip", "brotli", "lz4", "none", "batches", "spark", "frame"]]
 FILES += ["indexed.parquet", "partitions", "frame.json", "shuffled.json", "frame.csv", "answers.csv", "shards", "lines"]
@@ -19,13 +19,10 @@ SEED = int(os.environ.get("SEED") or random.randrange(1 << 32))
 
 @pytest.fixture(scope="module")
 def written(tmp_path_factory):
-    """Installs the libraries only when this fixture is used, so that the short version of the suite does not install
-    them."""
-    subprocess.run([ROOT / "scripts/setup.sh", "data-libraries"], check=True)
     folder = tmp_path_factory.mktemp("data")
     offline = [*AS_ROOT, "unshare", "--net", f"--setuid={os.getuid()}", "env", "HF_HUB_OFFLINE=1"]
     offline += ["HF_HUB_DISABLE_TELEMETRY=1", f"HF_HOME={tmp_path_factory.mktemp('hub')}"]
-    script = [f"{sys.prefix}-libraries/bin/python", Path(__file__).with_name("libraries.py"), str(SEED)]
+    script = [sys.executable, Path(__file__).with_name("libraries.py"), str(SEED)]
     return folder, json.loads(subprocess.check_output([*offline, *script], cwd=folder))
 
 

@@ -3,9 +3,12 @@
 import functools
 import logging
 import os
+import sys
 import time
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from typing import Any, Self
+from pathlib import Path
+from typing import IO, Any, Self
 
 import anyio
 import httpx
@@ -21,6 +24,7 @@ RETRY_PAUSE_S = 1
 OUTAGE_STATUSES = {408, 502, 503, 504}
 # The status for a lost sandbox, and the RPC codes for one that is lost, unreachable or has ended.
 FAULT_CODES = {410, "internal", "unavailable"}
+LOOPBACK_HOSTS = {"localhost", "127.0.0.1", "::1"}
 
 # Loading the certificates blocks the event loop, so all sandboxes share them.
 tls_context = functools.cache(httpx.create_ssl_context)
@@ -33,6 +37,12 @@ class Endpoint:
     api_url: str
     sandbox_url: str
     key: str = field(repr=False)
+    is_e2b: bool = True
+    """Whether `api_url` is that of the E2B routes, which take the token in a header of their own."""
+
+    def __post_init__(self) -> None:
+        if not self.api_url.startswith(("http://", "https://")):
+            raise RuntimeError(f"the coordinator's address must begin with http:// or https://, but is {self.api_url}")
 
     @classmethod
     def from_environment(cls) -> Self:
@@ -46,29 +56,92 @@ class Endpoint:
             key = os.environ.get("LONGSHORE_TOKEN")
         else:
             raise RuntimeError('set LONGSHORE_COORDINATOR and LONGSHORE_TOKEN, or run: eval "$(longshore sandbox env)"')
-        if not api_url.startswith(("http://", "https://")):
-            raise RuntimeError(f"the coordinator's address must begin with http:// or https://, but is {api_url}")
         return cls(api_url, sandbox_url.rstrip("/"), (key or "none").strip())
+
+    @classmethod
+    def for_runs(cls, url: str | None, token: str | None) -> Self:
+        """Finds the coordinator as the command line does: by argument, by variable, or as a running `longshore up`."""
+        url = (url or os.environ.get("LONGSHORE_COORDINATOR") or address_of_up() or "").rstrip("/")
+        if not url:
+            raise RuntimeError("no coordinator is named: start `longshore up`, or set LONGSHORE_COORDINATOR")
+        # The address becomes part of a link, which is saved with a notebook.
+        if httpx.URL(url).userinfo:
+            raise RuntimeError("the coordinator's address has a user or a password; set LONGSHORE_TOKEN instead")
+        key = (token or os.environ.get("LONGSHORE_TOKEN", "")).strip()
+        # The HTTP client's own error would quote the token.
+        if not (key.isascii() and key.isprintable()):
+            raise RuntimeError("the token must consist of printable ASCII characters")
+        return cls(url, f"{url}/e2b/sandbox", key, is_e2b=False)
+
+    def credentials(self) -> dict[str, str]:
+        if self.is_e2b:
+            return {"X-API-Key": self.key}
+        return {"Authorization": f"Bearer {self.key}"} if self.key else {}
+
+
+def address_of_up() -> str | None:
+    """`longshore up` locks its address file while it runs. The address in an unlocked file is stale."""
+    if sys.platform == "win32":
+        return None
+    import fcntl
+
+    states = os.environ.get("XDG_STATE_HOME") or os.path.expanduser("~/.local/state")
+    state = Path(os.environ.get("LONGSHORE_STATE") or Path(states, "longshore"))
+    try:
+        with (state / "up/address").open() as file:
+            try:
+                fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            except BlockingIOError:
+                return file.read()
+    except OSError:
+        pass
+    return None
 
 
 class Coordinator:
     """A pool of connections to the coordinator."""
 
-    def __init__(self) -> None:
-        self.endpoint = Endpoint.from_environment()
-        self.credentials = {"X-API-Key": self.endpoint.key}
-        self.http = httpx.AsyncClient(timeout=TIMEOUT, limits=httpx.Limits(max_connections=None), verify=tls_context())
+    def __init__(self, endpoint: Endpoint | None = None, outage_max_s: float = OUTAGE_MAX_S) -> None:
+        self.endpoint = endpoint or Endpoint.from_environment()
+        self.credentials = self.endpoint.credentials()
+        self.outage_max_s = outage_max_s
+        # As in the command line, a proxy from the environment is not used to reach `longshore up`.
+        uses_proxy = self.endpoint.is_e2b or httpx.URL(self.endpoint.api_url).host not in LOOPBACK_HOSTS
+        limits = httpx.Limits(max_connections=None)
+        self.http = httpx.AsyncClient(timeout=TIMEOUT, limits=limits, verify=tls_context(), trust_env=uses_proxy)
 
     async def request(self, method: str, path: str, *, idempotency_key: str | None = None, **options: Any) -> Any:
         """Returns the answer's JSON. The request must be idempotent, because it is repeated during an outage."""
         url = self.endpoint.api_url + path
         headers = self.credentials | ({"Idempotency-Key": idempotency_key} if idempotency_key else {})
+        response = await self._retrying(lambda: self.http.request(method, url, headers=headers, **options))
+        return response.json() if response.content else None
+
+    async def download(self, path: str, file: IO[bytes], **options: Any) -> None:
+        """Streams the answer to a GET into `file`, and rewinds the file. A broken download starts again."""
+
+        async def send() -> httpx.Response:
+            file.seek(0)
+            file.truncate()
+            url = self.endpoint.api_url + path
+            async with self.http.stream("GET", url, headers=self.credentials, **options) as response:
+                if response.is_success:
+                    async for chunk in response.aiter_bytes():
+                        file.write(chunk)
+                else:
+                    await response.aread()
+            return response
+
+        await self._retrying(send)
+        file.seek(0)
+
+    async def _retrying(self, send: Callable[[], Awaitable[httpx.Response]]) -> httpx.Response:
         # The time until a connection breaks is not counted: the coordinator may have spent it on a long build.
         outage_s = 0.0
-        while outage_s < OUTAGE_MAX_S:
+        while outage_s < self.outage_max_s:
             began = time.monotonic()
             try:
-                response = await self.http.request(method, url, headers=headers, **options)
+                response = await send()
             except httpx.TransportError as error:
                 reason = repr(error)
                 if isinstance(error, httpx.TimeoutException | httpx.ConnectError):
@@ -76,7 +149,7 @@ class Coordinator:
             else:
                 if response.status_code not in OUTAGE_STATUSES:
                     check(response)
-                    return response.json() if response.content else None
+                    return response
                 reason = f"HTTP {response.status_code}"
             warn_once(f"waiting for the coordinator at {self.endpoint.api_url}: {reason}")
             await anyio.sleep(RETRY_PAUSE_S)
@@ -96,6 +169,10 @@ def check(response: httpx.Response) -> None:
 
 
 def error_from(body: dict[str, Any]) -> FleetError | RefusedError:
+    if "code" not in body:
+        # The routes below /v1 answer with problem details.
+        message, hint = body["error"]["message"], body["error"].get("hint")
+        return RefusedError(f"{message}\nhint: {hint}" if hint else message, body["status"])
     return FleetError(body["message"]) if body["code"] in FAULT_CODES else RefusedError(body["message"], body["code"])
 
 

@@ -1,4 +1,4 @@
-"""The errors on which the providers branch."""
+"""The errors on which the providers and the callers of `batch` branch."""
 
 
 class FleetError(RuntimeError):
@@ -14,6 +14,14 @@ class RefusedError(RuntimeError):
     def __init__(self, message: str, code: int | str = 400) -> None:
         super().__init__(message)
         self.code = code
+
+
+class PrepareError(RuntimeError):
+    """A step that the rows depend on has failed, such as the `prepare` script of a batch, so no row has run."""
+
+
+class UnscoredWarning(UserWarning):
+    """A run has ended with rows that neither passed nor failed. Rates and means leave those rows out."""
 
 
 class CommandTimeoutError(RuntimeError):

@@ -1,12 +1,13 @@
-"""Packs a project's files, and uploads them unless the coordinator has them."""
+"""Packs the files of a project or a batch, and uploads them."""
 
 import hashlib
 import io
 import tarfile
 import tempfile
 from collections import defaultdict
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass
+from pathlib import Path
 from typing import IO
 
 import anyio.to_thread
@@ -52,13 +53,23 @@ def pack(files: ProjectFiles, archive: IO[bytes]) -> str:
         header = tarfile.TarInfo(files.name)
         header.size = len(text)
         tar.addfile(header, io.BytesIO(text))
-        for name, path in sorted(entries.items()):
-            tar.add(path, name, recursive=False, filter=owned_by_root)
+        add_entries(tar, entries)
     archive.seek(0)
     digest = hashlib.sha256()
     while chunk := archive.read(CHUNK_BYTES):
         digest.update(chunk)
     return digest.hexdigest()
+
+
+def add_entries(tar: tarfile.TarFile, entries: Mapping[str, Path]) -> None:
+    """Adds each path under its name. A directory is added without its content."""
+    for name, path in sorted(entries.items()):
+        tar.add(path, name, recursive=False, filter=owned_by_root)
+
+
+async def upload_archive(coordinator: Coordinator, archive: IO[bytes]) -> str:
+    """Uploads the tar with a pipeline's files, and returns the hash by which a submission names it."""
+    return str((await coordinator.request("POST", "/v1/blobs/archives", content=_Body(archive)))["archive"])
 
 
 def owned_by_root(entry: tarfile.TarInfo) -> tarfile.TarInfo:

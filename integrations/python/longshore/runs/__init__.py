@@ -1,0 +1,13 @@
+"""Runs a command for each row of a data set, and reads the results. Every call blocks, also inside an event loop.
+
+`submit` writes the `rows` with their `values` as JSON lines, packs the `sources`, and posts a `pipeline` through a
+`session`. The resulting `run` shows its `progress`, and returns a `summary`, records, or a `frame` for pandas. `find`
+looks up an earlier run.
+"""
+
+from .find import get_run
+from .run import Run
+from .submit import batch
+from .summary import Summary
+
+__all__ = ["Run", "Summary", "batch", "get_run"]
