@@ -30,6 +30,7 @@ impl Asking {
     }
 
     pub(crate) fn tell(&self, run: RunId) {
+        let run = run.short();
         for (step, question) in &self.0 {
             note(step, question, &format!("give it with `longshore approve {run} {}`", shell_quoted(step.as_str())));
         }
@@ -52,7 +53,8 @@ impl Asking {
         }
         for (step, question) in &self.0 {
             let name = shell_quoted(step.as_str());
-            note(step, question, &format!("it is cancelled; run it with `longshore retry {run} --approve {name}`"));
+            let hint = format!("it is cancelled; run it with `longshore retry {} --approve {name}`", run.short());
+            note(step, question, &hint);
             here.client().cancel_steps(run, step.as_str()).await?;
         }
         Ok(())

@@ -132,6 +132,7 @@ impl Host<'_> {
     async fn interrupt(&self, run: RunId, nth: u32) -> Result<Option<u8>, Failure> {
         match (self, nth) {
             (Self::Fleet(_), _) => {
+                let run = run.short();
                 screen::note(&format!(
                     "longshore: the run goes on; follow it with `longshore watch {run}`, or end it with `longshore \
                      cancel {run}`"

@@ -6,7 +6,8 @@
 //! - [`embedded`] is the coordinator and the worker of `longshore run` and `up`, over the [`state_dir`].
 //! - [`daemon`] is what `longshore coordinator` and `longshore worker` share.
 //! - [`runs`] finds runs on a fleet or in the state directory.
-//! - [`pipeline_file`] reads a pipeline in its [`checkout`], and has its sources packed.
+//! - [`pipeline_file`] reads a pipeline in its [`checkout`], and has its sources packed. [`default_pipeline`] finds
+//!   the file if the user names none.
 //! - [`secrets`] reads the values of secrets, [`outputs`] unpacks the steps' output files.
 //! - [`render`] prints, for people or as JSON. [`terminal`] hands the user's terminal to a debug session.
 //!
@@ -17,6 +18,7 @@ mod checkout;
 mod cli;
 mod commands;
 mod daemon;
+mod default_pipeline;
 mod embedded;
 mod failure;
 mod follow;

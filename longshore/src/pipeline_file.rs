@@ -11,10 +11,10 @@ use longshore_pipeline::{self as pipeline, FILE_BYTES_MAX, Pipeline, Planned, Su
 use longshore_protocol::RunId;
 use longshore_protocol::capabilities::Capability;
 use longshore_protocol::encoding::{SAVE_AS_UTF8, decode};
-use longshore_wire::repositories::PIPELINES_DIR;
 
 use crate::checkout::Local;
 use crate::cli::{PipelineArgs, SelectArgs};
+use crate::default_pipeline;
 use crate::failure::Failure;
 use crate::render::format::{bytes, counted};
 use crate::render::screen;
@@ -50,38 +50,16 @@ pub(crate) struct Read {
 /// Reads a pipeline file, or stdin for `-`, and prints its warnings. `run` and `name` identify the run that is being
 /// planned.
 pub(crate) fn read(args: &PipelineArgs, run: Option<RunId>, name: Option<&str>) -> Result<Read, Failure> {
-    let file = args.file.clone().map_or_else(default_file, Ok)?;
+    let file = match &args.file {
+        Some(file) => file.clone(),
+        None => default_pipeline::find()?,
+    };
     let text = text_of(&file)?;
     let checkout = Local::of_file(&file, &text);
     let dir = checkout.path().to_owned();
     let submission = Submission { parameters: args.set.clone(), ..submission(checkout, run, name) };
     let planned = pipeline::parse_for(&submission, &file.display().to_string(), &text)?;
     Ok(Read { pipeline: accept(planned, submission.name, &args.select)?, file, text, dir })
-}
-
-/// The project's only pipeline, or else the one named `ci`. The search goes up to the root of the Git repository, and
-/// stays in the current directory if there is none: a directory such as /tmp may have a stranger's files.
-fn default_file() -> Result<PathBuf, Failure> {
-    let here = std::env::current_dir().map_err(|error| Failure::input(format!("the current directory: {error}")))?;
-    let depth = here.ancestors().position(|dir| dir.join(".git").exists()).unwrap_or(0);
-    let entries = (0..=depth).find_map(|up| Path::new(&"../".repeat(up)).join(PIPELINES_DIR).read_dir().ok());
-    let mut files: Vec<_> = entries.into_iter().flatten().flatten().map(|entry| entry.path()).collect();
-    files.retain(|file| {
-        let is_hidden = file.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
-        !is_hidden && file.extension().is_some_and(|end| ["yaml", "yml", "json"].iter().any(|it| end == *it))
-    });
-    files.sort();
-    let named_ci: Vec<_> =
-        files.iter().filter(|file| file.file_stem().is_some_and(|stem| stem == "ci")).cloned().collect();
-    match (&files[..], &named_ci[..]) {
-        ([file], _) | (_, [file]) => Ok(file.clone()),
-        ([], _) => Err(Failure::input(format!("there is no pipeline in {PIPELINES_DIR}/"))
-            .hint("name a file, or write one with `longshore init`")),
-        _ => {
-            let names: Vec<_> = files.iter().map(|file| file.display().to_string()).collect();
-            Err(Failure::input("the project has several pipelines").hint(format!("name one: {}", names.join(", "))))
-        }
-    }
 }
 
 /// The context in which a pipeline's templates are rendered.

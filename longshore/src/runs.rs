@@ -19,6 +19,9 @@ use crate::state_dir::{StateDir, unusable};
 /// How many runs are read from a fleet to find the one that the user means.
 const SEARCHED_MAX: u32 = 1_000;
 
+/// How many runs the hint names if several match. More would not fit on a line.
+const SUGGESTED_MAX: usize = 5;
+
 /// The name of the newest run that is not a sandbox.
 const LAST: &str = "last";
 
@@ -64,7 +67,7 @@ pub(crate) async fn find(remote: &Remote, name: &str) -> Result<(Runs, RunId), F
     let runs = Runs::open(remote)?;
     let run = match name.parse() {
         Ok(run) => run,
-        Err(_) => runs.named(remote, name).await?,
+        Err(_) => runs.find_by_name(remote, name).await?,
     };
     if let Runs::OnThisMachine(state) = &runs
         && state.history().owner(run) == Owner::Up
@@ -81,8 +84,10 @@ pub(crate) async fn find_on_fleet(remote: &Remote, name: &str) -> Result<(Client
     let client = fleet(remote)?;
     match find(remote, name).await? {
         (Runs::OnFleet(_), run) => Ok((client, run)),
-        (Runs::OnThisMachine(_), run) => Err(Failure::input(format!("run {run} was started by `longshore run`"))
-            .hint("its own terminal shows it, and Ctrl-C cancels it there")),
+        (Runs::OnThisMachine(_), run) => {
+            Err(Failure::input(format!("run {} was started by `longshore run`", run.short()))
+                .hint("its own terminal shows it, and Ctrl-C cancels it there"))
+        }
     }
 }
 
@@ -103,15 +108,10 @@ impl Runs {
         }
     }
 
-    /// Runs with damaged stores count too, so that `last` never silently means an older run.
-    async fn named(&self, remote: &Remote, name: &str) -> Result<RunId, Failure> {
-        let (filter, limit) = if name == LAST {
-            (RunFilter { sandboxes: Some(false), ..RunFilter::default() }, 1)
-        } else {
-            // An id has a hyphen after eight digits, which the user may leave out.
-            let search = name.chars().take(8).collect();
-            (RunFilter { search: Some(search), ..RunFilter::default() }, SEARCHED_MAX)
-        };
+    /// Finds a run by anything but its whole id. Runs with damaged stores count too, so that `last` never silently
+    /// means an older run.
+    async fn find_by_name(&self, remote: &Remote, name: &str) -> Result<RunId, Failure> {
+        let (filter, limit) = search_for(name);
         let Self::OnThisMachine(state) = self else {
             return pick(name, self.list(&filter, limit).await?.iter());
         };
@@ -127,11 +127,13 @@ impl Runs {
         }
         // Take a damaged run's time from its id. The ids that `longshore run` creates begin with a timestamp.
         let damaged = unreadable.into_iter().map(|run| (run.0.as_u64_pair().0 >> 16, Candidate::from(run)));
-        let mut all: Vec<_> = runs.iter().map(|run| (run.submitted_at_ms, run.into())).chain(damaged).collect();
-        all.sort_unstable_by_key(|(at_ms, it)| Reverse((*at_ms, it.run)));
-        pick(name, all.into_iter().map(|(_, it)| it))
+        let readable = runs.iter().map(|run| (run.submitted_at_ms, Candidate::from(run)));
+        let mut all: Vec<_> = readable.chain(damaged).collect();
+        all.sort_unstable_by_key(|(at_ms, candidate)| Reverse((*at_ms, candidate.run)));
+        pick(name, all.into_iter().map(|(_, candidate)| candidate))
     }
 
+    /// The names to print for workers.
     pub(crate) async fn hosts(&self) -> Hosts {
         if let Self::OnFleet(client) = self { client.hosts().await } else { Hosts::local() }
     }
@@ -152,9 +154,19 @@ impl Runs {
     pub(crate) fn how_to_resume(&self, run: RunId) -> String {
         match self {
             Self::OnThisMachine(state) if state.history().owner(run) == Owner::Up => "longshore up".to_owned(),
-            Self::OnThisMachine(_) | Self::OnFleet(_) => format!("longshore retry {run}"),
+            Self::OnThisMachine(_) | Self::OnFleet(_) => format!("longshore retry {}", run.short()),
         }
     }
+}
+
+/// Returns the filter and the limit of a listing that includes every run that `name` may mean.
+pub(crate) fn search_for(name: &str) -> (RunFilter, u32) {
+    if name == LAST {
+        return (RunFilter { sandboxes: Some(false), ..RunFilter::default() }, 1);
+    }
+    // An id has a hyphen after eight digits, which the user may leave out.
+    let search = name.chars().take(8).collect();
+    (RunFilter { search: Some(search), ..RunFilter::default() }, SEARCHED_MAX)
 }
 
 async fn listing(state: &StateDir, filter: &RunFilter, limit: u32) -> Result<Listing, Failure> {
@@ -166,8 +178,11 @@ async fn list_on_fleet(client: &Client, filter: &RunFilter, limit: u32) -> Resul
     let mut runs = Vec::new();
     let mut before = None::<RunId>;
     loop {
+        // A second page is needed only if the coordinator has not applied the whole filter. Most runs of that page may
+        // not match either, so ask for many.
+        let page_size = if before.is_none() { limit } else { SEARCHED_MAX };
         let query = [
-            ("limit", Some(before.map_or(limit, |_| SEARCHED_MAX).to_string())),
+            ("limit", Some(page_size.to_string())),
             ("before", before.map(|run| run.to_string())),
             ("name", filter.name.clone()),
             ("search", filter.search.clone()),
@@ -191,14 +206,15 @@ async fn list_on_fleet(client: &Client, filter: &RunFilter, limit: u32) -> Resul
 pub(crate) fn pick<'a>(name: &str, newest_first: impl Iterator<Item: Into<Candidate<'a>>>) -> Result<RunId, Failure> {
     let all: Vec<Candidate<'_>> = newest_first.map(Into::into).collect();
     if name == LAST {
-        let last = all.first().map(|it| it.run);
+        let last = all.first().map(|newest| newest.run);
         return last.ok_or_else(|| Failure::input("there is no run yet").hint("start one with `longshore run FILE`"));
     }
     match &matching(name, &all)[..] {
         [only] => Ok(only.run),
         [] => Err(unknown(name)),
         several => {
-            let some: Vec<_> = several.iter().take(5).map(|it| format!("{} {}", it.run.short(), it.name)).collect();
+            let some: Vec<_> =
+                several.iter().take(SUGGESTED_MAX).map(|run| format!("{} ({})", run.run.short(), run.name)).collect();
             Err(Failure::input(format!("{name:?} matches {} runs", several.len()))
                 .hint(format!("give the id of one: {}", some.join(", "))))
         }

@@ -11,6 +11,7 @@ mod control;
 mod daemons;
 mod guards;
 mod help;
+mod help_groups;
 mod images;
 mod ls;
 mod project;
@@ -19,6 +20,7 @@ mod rows;
 mod sandboxes;
 mod secrets;
 mod service;
+mod webhooks;
 
 use std::path::PathBuf;
 use std::sync::LazyLock;
@@ -37,7 +39,7 @@ use self::daemons::SLOTS_MAX;
 pub(crate) use self::daemons::{CoordinatorArgs, FleetArgs, HealthArgs, LogFormat, PlaceArgs, WorkerArgs};
 pub(crate) use self::help::command;
 pub(crate) use self::ls::LsArgs;
-pub(crate) use self::project::{CompletionArgs, InitArgs, Language, WebhookArgs, WebhookCommand};
+pub(crate) use self::project::{CompletionArgs, InitArgs, Language};
 pub(crate) use self::repositories::{AddArgs, RepoArgs, RepoCommand};
 pub(crate) use self::rows::{BatchArgs, ContainerArgs, RecordFormat, ResultsArgs, RowArgs, SelectArgs};
 pub(crate) use self::sandboxes::{ExecPlace, NewSandbox, SandboxArgs, SandboxCommand};
@@ -45,6 +47,7 @@ pub(crate) use self::secrets::{SecretArgs, SecretCommand};
 pub(crate) use self::service::{
     AuditArgs, DebugArgs, DrainArgs, PolicyArgs, PolicyCommand, TokenArgs, TokenCommand, UpArgs,
 };
+pub(crate) use self::webhooks::{WebhookArgs, WebhookCommand};
 
 /// The text for `--version`. It is stored in a static, because clap needs a `'static` string.
 static VERSION: LazyLock<String> = LazyLock::new(longshore_protocol::version::full);
@@ -93,7 +96,7 @@ pub(crate) enum Command {
     Logs(LogsArgs),
     /// Show a run and its steps
     Show(ShowArgs),
-    /// Summarise the results of a run's rows, print them, or compare them with another run's
+    /// Summarise, print or compare the results of a run's rows
     Results(ResultsArgs),
     /// Download the outputs of a step
     Get(GetArgs),
@@ -194,15 +197,15 @@ fn parameter(text: &str) -> Result<(String, String), &'static str> {
 /// The secrets, privileges and approvals that steps on this machine get.
 #[derive(Args, Debug)]
 pub(crate) struct GrantArgs {
-    /// On this machine: file of secrets, NAME=value on each line [default: only the environment]
+    /// File of secrets, NAME=value on each line [default: only the environment]
     #[arg(long, env = "LONGSHORE_SECRETS_FILE", value_name = "FILE", value_parser = clap::builder::OsStringValueParser::new().map(PathBuf::from))]
     pub(crate) secrets_file: Option<PathBuf>,
 
-    /// On this machine: allow privileged services, which have root access to the Docker host
+    /// Allow privileged services, which have root access to the Docker host
     #[arg(long, env = "LONGSHORE_ALLOW_PRIVILEGED", value_parser = switch)]
     pub(crate) allow_privileged: bool,
 
-    /// On this machine: approve this step, or those that match a pattern; may be repeated [default: refuse all]
+    /// Approve this step, or those that match a pattern; may be repeated [default: refuse all]
     #[arg(long, value_name = "STEP")]
     pub(crate) approve: Vec<String>,
     #[command(flatten)]
@@ -390,7 +393,7 @@ pub(crate) struct WhyArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct ReplayArgs {
-    /// The run: its id, its short id, or `last` [default: all runs]
+    /// The run: its id, its short id, its commit, or `last` [default: all runs]
     pub(crate) run: Option<String>,
 
     /// Directory of a coordinator, or state directory of runs on this machine [default: your state directory]

@@ -5,7 +5,6 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use longshore_pipeline::duration_ms;
-use longshore_protocol::WorkerId;
 use longshore_wire::tokens::Scope;
 use longshore_worker::config::FAILED_FOR;
 
@@ -122,8 +121,8 @@ pub(crate) struct AuditArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct DrainArgs {
-    /// Id of the worker, as `longshore workers` shows it
-    pub(crate) worker: WorkerId,
+    /// The worker: its id or its host's name, as `longshore workers` shows them
+    pub(crate) worker: String,
 
     /// Let the worker take steps again
     #[arg(long)]

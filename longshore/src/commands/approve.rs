@@ -9,6 +9,7 @@ use crate::runs::{self, Runs};
 pub(super) async fn run(args: &ApproveArgs, output: Output) -> Result<u8, Failure> {
     let (runs, run) = runs::find(&args.remote, &args.run).await?;
     let Runs::OnFleet(client) = runs else {
+        let run = run.short();
         let hint = format!("give `--approve` to `longshore run`, or to `longshore retry {run}`");
         return Err(Failure::input(format!("run {run} is not on a running fleet")).hint(hint));
     };

@@ -32,7 +32,9 @@ pub(super) async fn run(args: BatchArgs, output: Output) -> Result<u8, Failure> 
         }
         None => {
             // `longshore up` also shows the runs of other processes.
-            runs::fleet_if_any(&args.remote)?.inspect(|up| submit::print_link(up, run, output));
+            if let Some(up) = runs::fleet_if_any(&args.remote)? {
+                submit::print_link(&up, run, output);
+            }
             Box::pin(here(run, pipeline, dir, &args.here, output)).await?
         }
     };

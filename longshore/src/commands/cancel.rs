@@ -9,6 +9,8 @@ use longshore_protocol::RunId;
 use super::step_name::or_no_such_step;
 use crate::cli::{CancelArgs, Output};
 use crate::failure::Failure;
+use crate::render::format::outcome_text;
+use crate::render::style::Style;
 use crate::render::{json, screen};
 use crate::runs;
 
@@ -26,10 +28,11 @@ async fn cancel_run(client: &Client, run: RunId, output: Output) -> Result<(), F
     // Read the run's state instead of assuming that it is cancelled, because a run that had already finished keeps its
     // outcome.
     let summary = client.run(run).await?.summary;
+    let id = Style::detect().run_id(run);
     let text = match (output, summary.outcome) {
         (Output::Json, _) => json::run(&summary),
-        (Output::Text, Some(outcome)) => format!("{run} is settled: {outcome}\n"),
-        (Output::Text, None) => format!("{run} is being cancelled\n"),
+        (Output::Text, Some(outcome)) => format!("{id} is settled: {outcome}\n"),
+        (Output::Text, None) => format!("{id} is being cancelled\n"),
     };
     Ok(screen::print(text.as_bytes())?)
 }
@@ -51,7 +54,7 @@ async fn cancel_steps(client: &Client, run: RunId, wanted: &str, output: Output)
 fn state(step: &StepView) -> String {
     let name = &step.step;
     match &step.outcome {
-        Some(outcome) => format!("{name} is settled: {}", crate::render::format::outcome_text(outcome)),
+        Some(outcome) => format!("{name} is settled: {}", outcome_text(outcome)),
         None => format!("{name} is being cancelled"),
     }
 }

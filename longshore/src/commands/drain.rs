@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use longshore_client::{Client, ClientError};
 use longshore_core::view::WorkerView;
+use longshore_protocol::WorkerId;
 
 use crate::cli::{DrainArgs, Output};
 use crate::failure::Failure;
@@ -17,7 +18,7 @@ pub(super) async fn run(args: &DrainArgs, output: Output) -> Result<u8, Failure>
     let id = &args.worker;
     let draining = !args.undo;
     let client = runs::fleet(&args.remote)?;
-    let mut worker = client.drain(id, draining).await?;
+    let mut worker = client.drain(&find_worker(&client, id).await?, draining).await?;
     if worker.draining != draining {
         return Err(Failure::infra(format!("the request was sent, but worker {id} has not answered yet"))
             .hint("look at `longshore workers`, and try again"));
@@ -33,6 +34,26 @@ pub(super) async fn run(args: &DrainArgs, output: Output) -> Result<u8, Failure>
     };
     screen::print(text.as_bytes())?;
     Ok(0)
+}
+
+/// Finds a worker by its id, or else by its host's name, which is what other commands print.
+async fn find_worker(client: &Client, name: &str) -> Result<WorkerId, Failure> {
+    // A token may have the right to drain a worker without the right to list workers.
+    let workers = client.workers().await.unwrap_or_default();
+    let is_id = workers.iter().any(|worker| worker.worker.as_str() == name);
+    let on_host: Vec<&WorkerId> =
+        workers.iter().filter(|worker| !is_id && worker.alive && worker.host == name).map(|it| &it.worker).collect();
+    match on_host[..] {
+        [] => name
+            .parse()
+            .map_err(|_| Failure::input(format!("there is no worker {name:?}")).hint("`longshore workers` lists them")),
+        [only] => Ok(only.clone()),
+        _ => {
+            let ids: Vec<&str> = on_host.iter().map(|id| id.as_str()).collect();
+            Err(Failure::input(format!("{name} has {} workers", ids.len()))
+                .hint(format!("give the id of one: {}", ids.join(", "))))
+        }
+    }
 }
 
 async fn until_drained(client: &Client, mut worker: WorkerView) -> Result<WorkerView, Failure> {

@@ -8,6 +8,7 @@ use crate::embedded::cleanup;
 use crate::embedded::retention::{Cleanup, Collected, Scope};
 use crate::failure::Failure;
 use crate::render::format::{bytes, counted, local_time};
+use crate::render::style::Style;
 use crate::render::table::{Align, Table};
 use crate::render::{json, screen};
 use crate::runs::Runs;
@@ -53,7 +54,12 @@ fn text(Collected { garbage, caches, built_images, interrupted, .. }: &Collected
     let runs: Vec<_> =
         garbage.runs.iter().map(|run| (run, verb)).chain(garbage.pinned.iter().map(|run| (run, "pinned"))).collect();
     for (run, what) in &runs {
-        table.row([run.run.to_string(), run.name.clone(), local_time(run.submitted_at_ms), (*what).to_owned()]);
+        table.row([
+            Style::detect().run_id(run.run),
+            run.name.clone(),
+            local_time(run.submitted_at_ms),
+            (*what).to_owned(),
+        ]);
     }
     let table = if runs.is_empty() { String::new() } else { table.render() + "\n" };
     let mut parts = Vec::new();

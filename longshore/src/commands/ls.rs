@@ -13,6 +13,10 @@ use crate::render::table::{Align, Table};
 use crate::render::{json, screen};
 use crate::runs::{self, Runs};
 
+/// Longer branch names and commit titles are cut, so that a row fits into a wide terminal.
+const BRANCH_CHARS_MAX: usize = 20;
+const TITLE_CHARS_MAX: usize = 40;
+
 pub(super) async fn run(args: &LsArgs, output: Output) -> Result<u8, Failure> {
     let runs = Runs::open(&args.remote)?;
     let filter = filter(args).await?;
@@ -44,15 +48,16 @@ async fn filter(args: &LsArgs) -> Result<RunFilter, Failure> {
         Some(name) => Some(super::repo::find(&runs::fleet(&args.remote)?, name).await?.repository.label().to_owned()),
         None => None,
     };
-    let named = [(REPOSITORY, &repository), (BRANCH, &args.branch), (AUTHOR, &args.author)];
-    let named = named.into_iter().filter_map(|(key, value)| Some((key, value.as_deref()?)));
-    let labelled = RunFilter::labelled(named.chain(args.label.iter().map(|(key, value)| (&**key, &**value))));
+    let mut labels: Vec<(&str, &str)> = args.label.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
+    for (key, value) in [(REPOSITORY, &repository), (BRANCH, &args.branch), (AUTHOR, &args.author)] {
+        labels.extend(value.as_deref().map(|value| (key, value)));
+    }
     Ok(RunFilter {
         name: args.name.clone(),
         search: args.search.clone(),
         state: args.state,
         sandboxes: Some(args.sandboxes),
-        ..labelled
+        ..RunFilter::labelled(labels)
     })
 }
 
@@ -72,7 +77,7 @@ fn table(listed: &[RunSummary], style: Style) -> String {
     for run in listed {
         let label = |key, chars_max| printable_cell(run.labels.get(key).map_or("", String::as_str), chars_max);
         let mut cells = vec![
-            if style.is_terminal { run.run.short() } else { run.run.to_string() },
+            style.run_id(run.run),
             run.name.clone(),
             style.run_state(run),
             format!("{}/{}", run.steps_settled, run.steps),
@@ -80,7 +85,10 @@ fn table(listed: &[RunSummary], style: Style) -> String {
             run.took_ms().map(duration).unwrap_or_default(),
         ];
         if has_commits {
-            cells.extend([label(BRANCH, 20), format!("{:.7} {}", label(COMMIT, 7), label(TITLE, 40))]);
+            cells.extend([
+                label(BRANCH, BRANCH_CHARS_MAX),
+                format!("{:.7} {}", label(COMMIT, usize::MAX), label(TITLE, TITLE_CHARS_MAX)),
+            ]);
         }
         table.row(cells);
     }

@@ -5,6 +5,7 @@ use serde_json::json;
 
 use crate::cli::{Output, PinArgs};
 use crate::failure::Failure;
+use crate::render::style::Style;
 use crate::render::{json, screen};
 use crate::runs::{self, Runs};
 use crate::state_dir::unusable;
@@ -22,8 +23,9 @@ pub(super) async fn run(args: &PinArgs, pinned: bool, output: Output) -> Result<
             state.history().pin(run, pinned).map_err(|error| unusable(state.root(), &error))?;
         }
     }
+    let id = Style::detect().run_id(run);
     match output {
-        Output::Text => screen::print(format!("run {run} is {}pinned\n", if pinned { "" } else { "not " }).as_bytes())?,
+        Output::Text => screen::print(format!("run {id} is {}pinned\n", if pinned { "" } else { "not " }).as_bytes())?,
         Output::Json => json::print("pin", &json!({ "run": run, "pinned": pinned }))?,
     }
     Ok(0)

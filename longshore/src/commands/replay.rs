@@ -2,18 +2,21 @@
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use longshore_protocol::RunId;
 use longshore_storage::backup::SQLITE_FILE;
 use longshore_storage::history::History;
 use longshore_storage::replay::{Replay, Replayed, Verdict};
-use longshore_storage::store::StoreError;
+use longshore_storage::store::runs::RunFilter;
+use longshore_storage::store::sqlite::SqliteStore;
+use longshore_storage::store::{Store, StoreError};
 
 use crate::cli::{Output, ReplayArgs};
 use crate::failure::Failure;
 use crate::render::style::{Colour, Style};
 use crate::render::{json, screen};
-use crate::runs::pick;
+use crate::runs::{pick, search_for};
 use crate::state_dir::{StateDir, unusable};
 
 /// The exit code if the stored state differs from the journal.
@@ -30,11 +33,12 @@ pub(super) async fn run(args: &ReplayArgs, output: Output) -> Result<u8, Failure
         None => StateDir::path()?,
     };
     let mut report = Report { output, style: Style::detect(), differing: 0 };
-    for store in stores(&dir, args.run.as_deref())? {
-        let replay = Replay::open(&store)
-            .map_err(|error| Failure::input(format!("{} cannot be read: {error}", store.display())))?;
-        let replayed = replay_store(&replay, args.run.as_deref(), &mut report).await;
-        replay.close().await;
+    for file in stores(&dir, args.run.as_deref())? {
+        let store = SqliteStore::open_to_read(&file)
+            .map_err(|error| Failure::input(format!("{} cannot be read: {error}", file.display())))?;
+        let store: Arc<dyn Store> = Arc::new(store);
+        let replayed = replay_store(&store, args.run.as_deref(), &mut report).await;
+        store.close().await;
         replayed?;
     }
     report.finish()?;
@@ -74,16 +78,19 @@ fn stores(dir: &Path, run: Option<&str>) -> Result<Vec<PathBuf>, Failure> {
     }
 }
 
-async fn replay_store(replay: &Replay, run: Option<&str>, report: &mut Report) -> Result<(), Failure> {
+async fn replay_store(store: &Arc<dyn Store>, run: Option<&str>, report: &mut Report) -> Result<(), Failure> {
     let failed = |error: StoreError| Failure::infra(error.to_string());
-    let runs = replay.runs().await.map_err(failed)?;
+    let replay = Replay::of(Arc::clone(store));
     if let Some(name) = run {
-        let run = pick(name, runs.iter().copied())?;
+        let (filter, limit) = search_for(name);
+        // A sandbox has a journal too, so here `last` may be one.
+        let filter = RunFilter { sandboxes: None, ..filter };
+        let run = pick(name, store.list_runs(&filter, limit).await.map_err(failed)?.iter())?;
         let replayed = replay.run(run).await.map_err(failed)?;
         return replayed.map_or(Ok(()), |replayed| report.print(&replayed));
     }
     report.print(&replay.workers().await.map_err(failed)?)?;
-    for run in runs {
+    for run in replay.runs().await.map_err(failed)? {
         if let Some(replayed) = replay.run(run).await.map_err(failed)? {
             report.print(&replayed)?;
         }
@@ -122,7 +129,9 @@ impl Report {
 }
 
 fn verdict(replayed: &Replayed, style: Style) -> String {
-    let subject = replayed.run.map_or_else(|| "the workers".to_owned(), |run| format!("{run}  {}", replayed.name));
+    let subject = replayed
+        .run
+        .map_or_else(|| "the workers".to_owned(), |run| format!("{}  {}", style.run_id(run), replayed.name));
     match &replayed.verdict {
         Verdict::Same => {
             let entries = format!("{} {}", replayed.entries, if replayed.entries == 1 { "entry" } else { "entries" });

@@ -79,7 +79,7 @@ fn select<'a>(typed: Option<&str>, run: &'a RunView) -> Result<Vec<&'a StepName>
         Some(typed) if selected.is_empty() => Err(no_such_step(typed, run)),
         Some(typed) if members(run).next().is_some() => Err(Failure::input(format!("`{typed}` has no rows"))
             .hint(format!("steps with rows are {}", listed(members(run).map(|(step, _)| step))))),
-        _ => Err(Failure::input(format!("run {} has no step with `for_each`", run.summary.run))
+        _ => Err(Failure::input(format!("run {} has no step with `for_each`", run.summary.run.short()))
             .hint("`longshore show` has the outcomes of its steps")),
     }
 }

@@ -16,6 +16,7 @@ use crate::failure::{EXIT_CANCELLED, Failure};
 use crate::follow::{Host, close, follow};
 use crate::render::format::{counted, counted_rows};
 use crate::render::rows::{has_rows, members};
+use crate::render::style::Style;
 use crate::render::{json, screen};
 use crate::runs::{self, Runs};
 use crate::signals::Interrupts;
@@ -56,7 +57,8 @@ async fn retry_on_fleet(client: &Client, run: RunId, args: &RetryArgs, output: O
             let steps = counted(u64::from(summary.steps - summary.steps_settled), "step");
             let left = members(&client.run(run).await?).map(|(_, rows)| rows.left).max().filter(|left| *left > 0);
             let rows = left.map(|left| format!(" with {}", counted_rows(left))).unwrap_or_default();
-            format!("{run} retries {steps}{rows}; follow it with `longshore watch {run}`\n")
+            let id = Style::detect().run_id(run);
+            format!("{id} retries {steps}{rows}; follow it with `longshore watch {}`\n", run.short())
         }
     };
     screen::print(text.as_bytes())?;
@@ -74,9 +76,8 @@ async fn retry_here(
     // Check that the run can be retried here before starting a coordinator or a worker.
     if state.history().owner(run) == Owner::Up {
         reader.run(run).await?;
-        return Err(
-            Failure::input(format!("run {run} belongs to `longshore up`, which is not running")).hint("start it")
-        );
+        return Err(Failure::input(format!("run {} belongs to `longshore up`, which is not running", run.short()))
+            .hint("start it"));
     }
     if state.history().is_attended(run) {
         return Err(still_running(run));
@@ -84,7 +85,7 @@ async fn retry_here(
     let baseline = Baseline::now(reader, run).await?;
     let has_passed = baseline.run.summary.outcome == Some(RunOutcome::Passed);
     if has_passed && args.step.is_none() && !has_rows(&baseline.run, &[Verdict::Failed]) {
-        return Err(Failure::input(format!("nothing to retry: every step of run {run} passed")));
+        return Err(Failure::input(format!("nothing to retry: every step of run {} passed", run.short())));
     }
     let store = state.history().run_store(run);
     let worker = state.owner(run);

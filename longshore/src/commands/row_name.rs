@@ -73,5 +73,5 @@ async fn by_key(client: &Client, run: &RunView, step: &StepName, key: &str, repe
 
 fn no_such_row(which: &str, run: &RunView) -> Failure {
     Failure::input(format!("no row {which} has begun"))
-        .hint(format!("`longshore results {} --format csv` lists the rows", run.summary.run))
+        .hint(format!("`longshore results {} --format csv` lists the rows", run.summary.run.short()))
 }

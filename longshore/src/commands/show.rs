@@ -60,7 +60,7 @@ fn page(run: &RunView, hosts: &Hosts, style: Style) -> String {
     let summary = &run.summary;
     let number = summary.labels.get(NUMBER).map(|number| format!(" #{number}")).unwrap_or_default();
     let mut text = format!("{}{number}  {}\n", style.paint(Colour::Bold, &summary.name), summary.run);
-    text.extend(summary.labels.get(TITLE).map(|title| format!("{title}\n")));
+    text.extend(summary.labels.get(TITLE).map(|title| format!("{}\n", printable(title))));
     text.push_str(&style.run_state(summary));
     if let Some(took) = summary.took_ms() {
         let _ = write!(text, " in {}", duration(took));

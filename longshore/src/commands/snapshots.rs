@@ -3,31 +3,34 @@
 use std::cmp::Reverse;
 
 use longshore_wire::retention::ListedSnapshot;
+use longshore_wire::workers::Hosts;
 
 use crate::cli::{Output, SnapshotsArgs};
 use crate::embedded::retention;
 use crate::failure::Failure;
 use crate::render::format::{bytes, counted};
+use crate::render::style::Style;
 use crate::render::table::{Align, Table};
 use crate::render::{json, screen};
 use crate::runs::Runs;
 
 pub(super) async fn run(args: &SnapshotsArgs, output: Output) -> Result<u8, Failure> {
-    let mut snapshots = match Runs::open(&args.remote)? {
+    let runs = Runs::open(&args.remote)?;
+    let mut snapshots = match &runs {
         Runs::OnFleet(client) => client.snapshots().await?,
-        Runs::OnThisMachine(state) => retention::snapshots(&state, args.docker.as_deref()).await?,
+        Runs::OnThisMachine(state) => retention::snapshots(state, args.docker.as_deref()).await?,
     };
     snapshots.sort_by_key(|snapshot| Reverse(snapshot.kept_by.as_ref().map(|kept| kept.run)));
     let text = match output {
         Output::Json => snapshots.iter().map(|snapshot| json::line("snapshot", snapshot)).collect(),
         Output::Text if snapshots.is_empty() => "no snapshots\n".to_owned(),
-        Output::Text => table(&snapshots),
+        Output::Text => table(&snapshots, &runs.hosts().await, Style::detect()),
     };
     screen::print(text.as_bytes())?;
     Ok(0)
 }
 
-fn table(snapshots: &[ListedSnapshot]) -> String {
+fn table(snapshots: &[ListedSnapshot], hosts: &Hosts, style: Style) -> String {
     let mut table = Table::new([
         ("last run", Align::Left),
         ("step", Align::Left),
@@ -45,11 +48,11 @@ fn table(snapshots: &[ListedSnapshot]) -> String {
         };
         let on = match &view.workers[..] {
             [] => "this machine".to_owned(),
-            [worker] => worker.to_string(),
+            [worker] => hosts.name(worker.as_str()).to_owned(),
             workers => counted(workers.len() as u64, "worker"),
         };
         table.row([
-            kept.map(|kept| kept.run.to_string()).unwrap_or_default(),
+            kept.map(|kept| style.run_id(kept.run)).unwrap_or_default(),
             kept.and_then(|kept| kept.step.as_ref()).map(ToString::to_string).unwrap_or_default(),
             kept.and_then(|kept| kept.bytes).map(bytes).unwrap_or_default(),
             state.to_owned(),

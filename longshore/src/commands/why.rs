@@ -61,6 +61,7 @@ pub(super) async fn run(args: &WhyArgs, output: Output) -> Result<u8, Failure> {
         screen::print(hints(&view, steps.is_empty(), more, interrupted.as_deref(), style).as_bytes())?;
         let is_about_rows = steps.is_empty() || steps.iter().any(|step| step.rows.is_some());
         if is_about_rows && has_rows(&view, &[Verdict::Failed, Verdict::Infra, Verdict::Unscored]) {
+            let run = run.short();
             let hint = format!(
                 "not all rows passed; `longshore results {run}` names some, `longshore why {run} STEP --row KEY` explains one"
             );
@@ -86,7 +87,7 @@ fn steps_to_explain(run: &RunView) -> (Vec<&StepView>, usize) {
 
 /// Suggests commands to run next.
 fn hints(run: &RunView, all_passed: bool, more: usize, resume: Option<&str>, style: Style) -> String {
-    let run = run.summary.run;
+    let run = run.summary.run.short();
     let mut text = String::new();
     if all_passed {
         let _ = writeln!(text, "every step passed; `longshore why {run} STEP` explains one");

@@ -26,11 +26,13 @@ pub(crate) fn local_time(at_ms: u64) -> String {
 
 /// Says how long ago something was, as in `5 min ago`.
 pub(crate) fn ago(at_ms: u64) -> String {
-    match longshore_protocol::process::wall_ms().saturating_sub(at_ms) / 60_000 {
-        0 => "just now".to_owned(),
-        minutes @ ..60 => format!("{minutes} min ago"),
-        minutes @ ..2880 => format!("{} h ago", minutes / 60),
-        minutes => format!("{} days ago", minutes / 1440),
+    let minutes = longshore_protocol::process::wall_ms().saturating_sub(at_ms) / 60_000;
+    let hours = minutes / 60;
+    match (hours, minutes) {
+        (0, 0) => "just now".to_owned(),
+        (0, _) => format!("{minutes} min ago"),
+        (1..48, _) => format!("{hours} h ago"),
+        _ => format!("{} days ago", hours / 24),
     }
 }
 

@@ -285,7 +285,7 @@ impl Progress {
             if !has_log(view) {
                 return text;
             }
-            let command = format!("longshore logs {} {}", run.summary.run, shell_quoted(step.as_str()));
+            let command = format!("longshore logs {} {}", run.summary.run.short(), shell_quoted(step.as_str()));
             format!("{text}{}\n", self.style.paint(Colour::Dim, &format!("  full log: {command}")))
         });
         text.collect()
@@ -344,7 +344,7 @@ fn first_line(run: &RunView, baseline: Option<&RunView>, style: Style) -> String
         format!(", {left} left")
     });
     let steps = counted(u64::from(summary.steps), "step");
-    format!("{}  {}  {steps}{left}", style.paint(Colour::Bold, &summary.name), summary.run)
+    format!("{}  {}  {steps}{left}", style.paint(Colour::Bold, &summary.name), style.run_id(summary.run))
 }
 
 /// Formats the run's final line, as in `018f… passed in 12.3 s`.
@@ -352,9 +352,9 @@ fn last_line(run: &RunView, style: Style) -> String {
     let summary = &run.summary;
     match (summary.outcome, summary.took_ms()) {
         (Some(outcome), Some(took)) => {
-            format!("{} {} in {}\n", summary.run, style.run_outcome(outcome), duration(took))
+            format!("{} {} in {}\n", style.run_id(summary.run), style.run_outcome(outcome), duration(took))
         }
-        _ => format!("{} is not settled\n", summary.run),
+        _ => format!("{} is not settled\n", style.run_id(summary.run)),
     }
 }
 

@@ -243,7 +243,8 @@ fn a_failed_step_repeats_the_end_of_its_log() {
     printed(&mut progress, vec![changed(settled("test", Outcome::Failed { exit: 2 }, 150))]);
     let text = progress.failures(progress.run().unwrap(), &Causes::new());
     let expected_tail = (10..20).map(|n| format!("    line {n}")).collect::<Vec<_>>().join("\n");
-    assert_eq!(text, format!("\n✗ test: exit code 2\n{expected_tail}\n  full log: longshore logs {RUN} 'test'\n"));
+    let short = &RUN[RUN.len() - 8..];
+    assert_eq!(text, format!("\n✗ test: exit code 2\n{expected_tail}\n  full log: longshore logs {short} 'test'\n"));
 }
 
 #[test]

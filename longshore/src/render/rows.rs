@@ -116,7 +116,7 @@ pub(crate) fn containers_table(run: &RunView) -> String {
 
 /// Suggests commands to run next.
 pub(crate) fn next_commands(run: &RunView, style: Style) -> String {
-    let id = run.summary.run;
+    let id = run.summary.run.short();
     let is_settled = run.summary.outcome.is_some();
     let mut commands = Vec::new();
     if members(run).any(|(_, rows)| rows.total.is_some()) {

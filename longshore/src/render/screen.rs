@@ -1,10 +1,11 @@
 //! All output to stdout and stderr goes through this module, which prints it above the live display at the bottom of
 //! the terminal.
 
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 use std::sync::OnceLock;
 
 use indicatif::{MultiProgress, ProgressDrawTarget};
+use rustix::fs::fstat;
 use tracing_subscriber::fmt::MakeWriter;
 
 /// The live display at the bottom of the terminal. It is created on first use.
@@ -67,7 +68,7 @@ impl MakeWriter<'_> for LogWriter {
 
 /// Whether a program reads stdout and stderr together, as in `id=$(longshore submit 2>&1)`.
 pub(crate) fn is_read_as_one() -> bool {
-    let [out, err] = [rustix::fs::fstat(io::stdout()), rustix::fs::fstat(io::stderr())]
-        .map(|file| file.map(|it| (it.st_dev, it.st_ino)));
-    out == err && !io::IsTerminal::is_terminal(&io::stdout())
+    let (Ok(stdout), Ok(stderr)) = (fstat(io::stdout()), fstat(io::stderr())) else { return false };
+    let is_same_file = stdout.st_dev == stderr.st_dev && stdout.st_ino == stderr.st_ino;
+    is_same_file && !io::stdout().is_terminal()
 }

@@ -44,7 +44,8 @@ pub(crate) fn steps_table(run: &RunView, hosts: &Hosts, style: Style) -> String 
             step.step.to_string(),
             outcome,
             if step.rows.is_some() { String::new() } else { step.attempts.len().to_string() },
-            origin(step).unwrap_or_else(|| worker.map(|id| hosts.name(id.as_str())).unwrap_or_default().to_owned()),
+            origin(step, style)
+                .unwrap_or_else(|| worker.map(|id| hosts.name(id.as_str())).unwrap_or_default().to_owned()),
             if has_ended { duration(last_attempt_ms(step)) } else { String::new() },
         ]);
     }
@@ -68,7 +69,7 @@ pub(super) fn settled_line(step: &StepView, outcome: &Outcome, style: Style) -> 
     if step.failure_allowed {
         line.push_str(", allowed");
     }
-    if let Some(origin) = origin(step) {
+    if let Some(origin) = origin(step, style) {
         let _ = write!(line, "  {}", style.paint(Colour::Dim, &origin));
     } else if !step.attempts.is_empty() {
         let _ = write!(line, "  {}", style.paint(Colour::Dim, &duration(last_attempt_ms(step))));
@@ -78,8 +79,9 @@ pub(super) fn settled_line(step: &StepView, outcome: &Outcome, style: Style) -> 
 
 /// If the step reused the result of an identical step, returns a text that names the run in which the command was
 /// executed.
-fn origin(step: &StepView) -> Option<String> {
-    Some(format!("from run {}", step.attempts.last()?.origin.as_ref()?.run))
+fn origin(step: &StepView, style: Style) -> Option<String> {
+    let origin = step.attempts.last()?.origin.as_ref()?;
+    Some(format!("from run {}", style.run_id(origin.run)))
 }
 
 /// Formats the line that announces a new attempt and says how the previous one ended, as in

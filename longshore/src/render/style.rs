@@ -4,7 +4,7 @@ use std::env;
 use std::io::{IsTerminal, stdout};
 
 use longshore_core::view::{RunOutcome, RunSummary};
-use longshore_protocol::Outcome;
+use longshore_protocol::{Outcome, RunId};
 use longshore_wire::runs::is_sandbox;
 
 /// Whether stdout is a terminal, and whether it can show colours.
@@ -71,6 +71,11 @@ impl Style {
             RunOutcome::Cancelled => Colour::Yellow,
         };
         self.paint(colour, &outcome.to_string().replace('_', " "))
+    }
+
+    /// Formats a run's id. Only a terminal gets the short id, because scripts read the whole id from the output.
+    pub(crate) fn run_id(self, run: RunId) -> String {
+        if self.is_terminal { run.short() } else { run.to_string() }
     }
 
     /// Formats a run's outcome, or its current state if it has not finished.

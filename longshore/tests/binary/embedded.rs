@@ -11,7 +11,7 @@ use longshore_test_kit::services;
 use rustix::process::Signal;
 
 use crate::harness::engine_proxy::EngineProxy;
-use crate::harness::{BUSYBOX, Process, Sandbox, exit_code, finish, objects, on_engine, run_id, stderr, stdout};
+use crate::harness::{BUSYBOX, Process, Sandbox, exit_code, finish, objects, on_engine, run_id, short, stderr, stdout};
 
 /// A pipeline of steps with busybox: each has a name, other keys, and a script.
 fn pipeline(steps: &[(&str, &str, &str)]) -> String {
@@ -98,7 +98,7 @@ fn step_names_may_be_in_any_language() {
     assert!(printed.contains(first), "{printed}");
     assert!(printed.contains("Café Тесты | Café Тесты\n✗ Café Тесты  exit code 3"), "{printed}");
     let run = run_id(printed.lines().next().unwrap());
-    assert!(printed.contains(&format!("longshore logs {run} 'Café Тесты'")), "{printed}");
+    assert!(printed.contains(&format!("longshore logs {} 'Café Тесты'", short(&run))), "{printed}");
     assert!(stdout(&finish(sandbox.longshore(&["show"]))).contains("\nCafé Тесты"));
     // A Mac may send the accent as a character of its own.
     for name in ["Café Тесты", "Cafe\u{301} Тесты"] {
@@ -122,7 +122,7 @@ fn a_failed_step_exits_with_1_and_repeats_the_end_of_its_log() {
     assert!(printed.contains("\n✗ bad: exit code 7\n    why\n"), "{printed}");
     assert!(printed.contains("skipped because of bad"), "{printed}");
     let run = run_id(printed.lines().next().unwrap());
-    assert!(printed.contains(&format!("longshore logs {run} 'bad'")), "{printed}");
+    assert!(printed.contains(&format!("longshore logs {} 'bad'", short(&run))), "{printed}");
     assert!(!printed.contains("never"), "{printed}");
     assert!(sandbox.containers().is_empty());
 }
@@ -562,7 +562,7 @@ fn an_interrupted_run_is_resumed_where_it_was() {
     killed.signal(Signal::KILL);
     killed.child.wait().unwrap();
     let shown = stdout(&finish(sandbox.longshore(&["show"])));
-    assert!(shown.contains("interrupted") && shown.contains(&format!("longshore retry {run}")), "{shown}");
+    assert!(shown.contains("interrupted") && shown.contains(&format!("longshore retry {}", short(&run))), "{shown}");
     let why = stdout(&finish(sandbox.longshore(&["why"])));
     assert!(why.contains("this machine's worker runs the command of attempt") && why.contains("interrupted"), "{why}");
 

@@ -7,13 +7,16 @@ mod harness;
 
 mod cache;
 mod cli;
+mod completion;
 mod credentials;
 mod docker_settings;
 mod embedded;
 mod findings;
 mod fleet;
 mod images;
+mod init;
 mod jobs;
 mod released;
 mod rows;
+mod run_names;
 mod tls;

@@ -1,6 +1,13 @@
-//! `longshore init`: looks at the [`project`], and writes a pipeline with two steps for each of its [`languages`].
+//! `longshore init`: writes a first pipeline for the project in the current directory.
+//!
+//! [`project`] reads the project's files, and [`languages`] turns them into a recipe for each language. [`pipeline`]
+//! writes the recipes as steps, which reach the user's package [`index`]. [`ignore_file`] keeps the user's own build
+//! products out of the steps.
 
+mod ignore_file;
+mod index;
 mod languages;
+mod pipeline;
 mod project;
 
 use std::fs;
@@ -16,123 +23,74 @@ use crate::cli::{InitArgs, Language, Output};
 use crate::failure::Failure;
 use crate::render::{json, screen};
 
-const HEAD: &str = "name: ci
-on: [push, pull_request]
-defaults:
-  workdir: /src
-  sources: [{path: ., target: /src}]
-steps:
-";
-
-const IGNORE_FILE: &str = ".longshoreignore";
-const IGNORED: &str = "# Steps get every file of the project except these, which were made for your own machine.
-node_modules/
-/target/
-.venv/
-/venv/
-.tox/
-__pycache__/
-.*_cache/
-*.egg-info/
-";
-
 pub(super) fn run(args: &InitArgs, output: Output) -> Result<u8, Failure> {
-    let file = format!("{PIPELINES_DIR}/ci.yaml");
-    if !args.force && Path::new(&file).symlink_metadata().is_ok() {
-        return Err(Failure::input(format!("{file} exists")).hint("replace it with --force"));
+    let pipeline_file = format!("{PIPELINES_DIR}/ci.yaml");
+    if !args.force && exists(&pipeline_file) {
+        return Err(Failure::input(format!("{pipeline_file} exists")).hint("replace it with --force"));
     }
-    let recipes = recipes(args)?;
-    let steps: Vec<_> = recipes.iter().map(|recipe| steps(recipe, recipes.len() > 1)).collect();
-    let mut files = vec![(&*file, HEAD.to_owned() + &steps.join("\n"))];
-    files.extend(Path::new(IGNORE_FILE).symlink_metadata().is_err().then(|| (IGNORE_FILE, IGNORED.to_owned())));
+    let marked = marked_languages(args.language)?;
+    let project = Project::here();
+    let recipes = recipes(&project, &marked, args.image.as_deref())?;
+
+    let mut files = vec![(pipeline_file.as_str(), pipeline::text(&recipes))];
+    if !exists(ignore_file::NAME) {
+        files.push((ignore_file::NAME, ignore_file::text(&project)?));
+    }
     for (path, text) in &files {
         let written = fs::create_dir_all(PIPELINES_DIR).and_then(|()| fs::write(path, text));
         written.map_err(|error| Failure::input(format!("{path} cannot be written: {error}")))?;
     }
-    let files: Vec<_> = files.iter().map(|(path, _)| *path).collect();
-    let images: Vec<_> = recipes.iter().map(|recipe| &*recipe.image).collect();
-    match output {
-        Output::Json => json::print("initialized", &json!({ "files": files, "images": images }))?,
-        Output::Text => screen::print(
-            format!("wrote {}, for {}\nstart it with `longshore run`\n", files.join(" and "), images.join(" and "))
-                .as_bytes(),
-        )?,
-    }
+
+    let paths: Vec<&str> = files.iter().map(|(path, _)| *path).collect();
+    let images: Vec<&str> = recipes.iter().map(|recipe| recipe.image.as_str()).collect();
+    let text = match output {
+        Output::Json => json::line("initialized", &json!({ "files": paths, "images": images })),
+        Output::Text => {
+            format!("wrote {}, for {}\nstart it with `longshore run`\n", paths.join(" and "), images.join(" and "))
+        }
+    };
+    screen::print(text.as_bytes())?;
     Ok(0)
 }
 
-fn recipes(args: &InitArgs) -> Result<Vec<Recipe>, Failure> {
-    let asked = Language::value_variants().iter().filter(|it| args.language.is_none_or(|only| only == **it));
-    let found: Vec<_> = asked.clone().filter(|it| it.markers().iter().any(|file| Path::new(file).is_file())).collect();
-    if found.is_empty() {
-        let markers: Vec<_> = asked.flat_map(|it| it.markers()).copied().collect();
+/// A dangling symbolic link counts too, because writing to it would create a file somewhere else.
+fn exists(path: &str) -> bool {
+    Path::new(path).symlink_metadata().is_ok()
+}
+
+/// The languages that have a marker file in the current directory. This is checked before the directory is searched,
+/// which would take long in a home directory.
+fn marked_languages(only: Option<Language>) -> Result<Vec<Language>, Failure> {
+    let candidates = only.map_or_else(|| Language::value_variants().to_vec(), |language| vec![language]);
+    let is_marked = |language: &Language| language.markers().iter().any(|file| Path::new(file).is_file());
+    let marked: Vec<Language> = candidates.iter().copied().filter(is_marked).collect();
+    if marked.is_empty() {
+        let markers: Vec<&str> = candidates.iter().flat_map(|language| language.markers()).copied().collect();
         return Err(Failure::input(format!("this directory has none of {}", markers.join(", ")))
             .hint("run `longshore init` in your project's root"));
     }
-    if found.len() > 1 && args.image.is_some() {
-        return Err(Failure::input("--image is for one language, and the project has several")
-            .hint("choose one with --language"));
-    }
-    let project = Project::here();
-    let recipe = |language: &&Language| match language.recipe(&project) {
-        Ok(recipe) => Ok(Recipe { image: args.image.clone().unwrap_or(recipe.image), ..recipe }),
-        Err(failure) if found.len() > 1 => {
-            Err(failure.hint("correct that, or choose another language with --language"))
+    Ok(marked)
+}
+
+fn recipes(project: &Project, marked: &[Language], image: Option<&str>) -> Result<Vec<Recipe>, Failure> {
+    let mut recipes = marked.iter().map(|language| language.recipe(project)).collect::<Result<Vec<_>, _>>()?;
+    // Many projects have a package.json or a pyproject.toml only for a formatter or for their documentation.
+    let has_tests = recipes.iter().any(|recipe| recipe.no_tests.is_none());
+    for recipe in &recipes {
+        match recipe.no_tests {
+            Some(reason) if has_tests => screen::note(&format!("longshore: {} is left out: {reason}", recipe.name)),
+            Some(reason) => screen::note(&format!("longshore: the tests will fail: {reason}")),
+            None => {}
         }
-        Err(failure) => Err(failure),
-    };
-    found.iter().map(recipe).collect()
-}
-
-fn steps(recipe: &Recipe, is_one_of_several: bool) -> String {
-    let suffix = if is_one_of_several { format!("-{}", recipe.name) } else { String::new() };
-    let image = scalar(&recipe.image);
-    let files = recipe.manifests.iter().map(|it| scalar(it)).collect::<Vec<_>>().join(", ");
-    let access = index_access(recipe).join("\n    ");
-    let [install, test] = [&recipe.install, &recipe.test].map(|lines| lines.join("\n      "));
-    let reports =
-        test.split_once("--junitxml=").map(|(_, file)| format!("    reports: {{junit: {file}}}\n")).unwrap_or_default();
-    format!(
-        "  # This step runs again when one of its `files` changes, and once a week.
-  - name: install{suffix}
-    image: {image}
-    cache: {{files: [{files}], ttl: 7d}}
-    {access}
-    run: |
-      {install}
-
-  # This step gets the installation and your current sources. It has no network unless you give it one.
-  - name: test{suffix}
-    from: install{suffix}
-    run: |
-      {test}
-{reports}"
-    )
-}
-
-/// The keys by which the installation reaches the same package index as the user's shell.
-fn index_access(recipe: &Recipe) -> Vec<String> {
-    let set = recipe.index_variables.iter().filter_map(|name| Some((*name, std::env::var(name).ok()?)));
-    // In a container, a loopback address or a path leads elsewhere.
-    let set = set.filter(|(_, value)| {
-        !value.is_empty() && !["localhost", "127.0.0.1", "[::1]", "file:"].iter().any(|it| value.contains(it))
-    });
-    // A login must not end up in a file that is committed.
-    let (secrets, plain): (Vec<_>, Vec<_>) = set.partition(|(_, value)| value.contains(['@', '?']));
-    if secrets.is_empty() && plain.is_empty() && !recipe.has_own_index {
-        return vec!["network: internet".to_owned()];
     }
-    let mut lines =
-        vec!["network: bridge  # `internet` is enough if your package index has a public address".to_owned()];
-    lines.extend((!plain.is_empty()).then(|| "env:".to_owned()));
-    lines.extend(plain.iter().map(|(name, value)| format!("  {name}: {}", json!(value))));
-    let names: Vec<_> = secrets.iter().map(|(name, _)| *name).collect();
-    lines.extend((!names.is_empty()).then(|| format!("secrets: [{}]", names.join(", "))));
-    lines
-}
+    recipes.retain(|recipe| !has_tests || recipe.no_tests.is_none());
 
-/// Quotes a text for YAML where that is needed.
-fn scalar(text: &str) -> String {
-    let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "./_-".contains(c));
-    if is_plain { text.to_owned() } else { json!(text).to_string() }
+    if let Some(image) = image {
+        let [recipe] = &mut recipes[..] else {
+            return Err(Failure::input("--image is for one language, and the project has several")
+                .hint("choose one with --language"));
+        };
+        image.clone_into(&mut recipe.image);
+    }
+    Ok(recipes)
 }

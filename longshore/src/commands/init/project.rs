@@ -1,36 +1,37 @@
-//! The files of the project in the current directory.
+//! Reads the files of the project in the current directory.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
-use ignore::WalkBuilder;
+use ignore::{DirEntry, WalkBuilder};
 use longshore_protocol::encoding::{SAVE_AS_UTF8, decode};
+use serde_json::Value;
 
 use crate::failure::Failure;
 
-/// What tools install or build in a project's root.
-const PRODUCTS: [&str; 5] = ["node_modules", "target", ".venv", "venv", ".tox"];
+/// These directories hold no sources, even if no `.gitignore` says so.
+const SKIPPED_DIRS: [&str; 6] = [".git", "node_modules", "target", ".venv", "venv", ".tox"];
 
-/// More files of one name are written as a pattern.
+/// If more files have the same name, one pattern stands for them all. `cache.files` takes at most 100 entries.
 const NAMED_MAX: usize = 8;
 
+/// The characters that have a meaning in a pattern of `cache.files`.
+const WILDCARDS: [char; 5] = ['[', '{', '*', '?', '\\'];
+
 pub(super) struct Project {
-    /// The relative paths of the files that git does not ignore.
+    /// The relative paths of the files that a clone of the project would have.
     files: BTreeSet<String>,
 }
 
 impl Project {
     pub(super) fn here() -> Self {
-        let is_source =
-            |entry: &ignore::DirEntry| PRODUCTS.iter().chain(&[".git"]).all(|name| entry.file_name() != *name);
-        let entries = WalkBuilder::new(".")
-            .hidden(false)
-            .parents(false)
-            .require_git(false)
-            .filter_entry(is_source)
-            .build()
-            .flatten();
-        let files = entries.filter(|entry| entry.path().is_file());
-        Self { files: files.filter_map(|it| Some(it.path().to_str()?.strip_prefix("./")?.to_owned())).collect() }
+        let is_source = |entry: &DirEntry| SKIPPED_DIRS.iter().all(|name| entry.file_name() != *name);
+        let mut walk = WalkBuilder::new(".");
+        walk.hidden(false).ignore(false).parents(false).git_global(false).require_git(false).filter_entry(is_source);
+        walk.add_custom_ignore_filename(super::ignore_file::NAME);
+        let entries = walk.build().flatten().filter(|entry| entry.path().is_file());
+        let relative_path = |entry: DirEntry| Some(entry.path().to_str()?.strip_prefix("./")?.to_owned());
+        Self { files: entries.filter_map(relative_path).collect() }
     }
 
     pub(super) fn has(&self, path: &str) -> bool {
@@ -41,42 +42,67 @@ impl Project {
         self.files.iter().map(String::as_str)
     }
 
-    /// A missing file is empty.
+    /// The subdirectories, at any depth, that contain a file with this name.
+    pub(super) fn dirs_with(&self, name: &str) -> Vec<&str> {
+        self.files().filter_map(|path| path.strip_suffix(name)?.strip_suffix('/')).collect()
+    }
+
+    /// Normalises a relative path, as in `./lib/`. Returns `None` unless the path names a file or a subdirectory of the
+    /// project.
+    pub(super) fn member<'a>(&self, path: &'a str) -> Option<&'a str> {
+        let path = path.trim_start_matches("./").trim_end_matches('/');
+        (!path.is_empty() && self.files().any(|file| Path::new(file).starts_with(path))).then_some(path)
+    }
+
+    /// Returns a file's text with Unix line endings. A missing file counts as empty.
     pub(super) fn text(&self, path: &str) -> Result<String, Failure> {
         if !self.has(path) {
             return Ok(String::new());
         }
-        let bytes = std::fs::read(path).map_err(|error| Failure::input(format!("{path} cannot be read: {error}")))?;
-        let text = decode(bytes)
-            .map_err(|error| Failure::input(format!("{path} cannot be read: {error}")).hint(SAVE_AS_UTF8))?;
-        Ok(text.trim_start_matches('\u{feff}').replace('\r', "\n"))
+        let bytes = std::fs::read(path).map_err(|error| unreadable(path, &error))?;
+        let text = decode(bytes).map_err(|error| unreadable(path, &error).hint(SAVE_AS_UTF8))?;
+        Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n"))
     }
 
-    /// Patterns for the files with these names in any directory. A name may begin with `*`.
+    /// Returns a file's lines without `#` comments, surrounding spaces and empty lines.
+    pub(super) fn lines(&self, path: &str) -> Result<Vec<String>, Failure> {
+        let text = self.text(path)?;
+        let lines = text.lines().map(|line| line.split_once('#').map_or(line, |(before, _)| before).trim());
+        Ok(lines.filter(|line| !line.is_empty()).map(str::to_owned).collect())
+    }
+
+    /// Parses a TOML file. The result is a JSON value, because indexing that never panics.
+    pub(super) fn toml(&self, path: &str) -> Result<Value, Failure> {
+        let text = self.text(path)?;
+        toml::from_str(&text).map_err(|error| {
+            let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
+            let line = before.matches('\n').count() + 1;
+            Failure::input(format!("{path} is not valid TOML: line {line}: {}", error.message()))
+        })
+    }
+
+    pub(super) fn json(&self, path: &str) -> Result<Value, Failure> {
+        let parsed = serde_json::from_str(&self.text(path)?);
+        parsed.map_err(|error| Failure::input(format!("{path} is not valid JSON: {error}")))
+    }
+
+    /// Returns entries for `cache.files` that cover the files with these names in every directory. A name may begin
+    /// with `*`. Names that no file has are left out, because each entry must match a file.
     pub(super) fn patterns(&self, names: &[&str]) -> Vec<String> {
-        let of_name = |name: &&str| {
-            let end = name.strip_prefix('*').map_or_else(|| format!("/{name}"), str::to_owned);
-            let found: Vec<_> =
-                self.files.iter().filter(|path| path == name || path.ends_with(&end)).cloned().collect();
-            let is_special = |path: &String| name.starts_with('*') || path.contains(['[', '{', '*', '?', '\\']);
-            if found.len() > NAMED_MAX || found.iter().any(is_special) { vec![format!("**/{name}")] } else { found }
-        };
-        names.iter().flat_map(of_name).collect()
+        names.iter().flat_map(|name| self.patterns_of(name)).collect()
+    }
+
+    fn patterns_of(&self, name: &str) -> Vec<String> {
+        let ending = name.strip_prefix('*').map_or_else(|| format!("/{name}"), str::to_owned);
+        let found: Vec<&str> = self.files().filter(|path| *path == name || path.ends_with(&ending)).collect();
+        let needs_pattern = |path: &&str| name.starts_with('*') || path.contains(WILDCARDS);
+        if found.len() > NAMED_MAX || found.iter().any(needs_pattern) {
+            return vec![format!("**/{name}")];
+        }
+        found.into_iter().map(str::to_owned).collect()
     }
 }
 
-/// The lines of one section of a TOML or INI file, as names and values.
-pub(super) fn section<'a>(text: &'a str, name: &str) -> Vec<(&'a str, &'a str)> {
-    let header = format!("[{name}]");
-    let lines = text.lines().map(str::trim).skip_while(|line| !line.starts_with(&header)).skip(1);
-    let pairs = lines.take_while(|line| !line.starts_with('[')).filter_map(|line| line.split_once('='));
-    pairs.map(|(key, value)| (key.trim_matches([' ', '"']), value.trim())).collect()
-}
-
-/// The first version in a text, cut to this many numbers.
-pub(super) fn version(text: &str, numbers: usize) -> Option<String> {
-    let digits = text
-        .split(|c: char| !c.is_ascii_digit() && c != '.')
-        .find(|it| it.starts_with(|c: char| c.is_ascii_digit()))?;
-    Some(digits.split_terminator('.').take(numbers).collect::<Vec<_>>().join("."))
+fn unreadable(path: &str, error: &impl std::fmt::Display) -> Failure {
+    Failure::input(format!("{path} cannot be read: {error}"))
 }

@@ -17,11 +17,9 @@ use serde_json::json;
 
 use crate::cli::{AddArgs, Output, RepoArgs, RepoCommand};
 use crate::failure::Failure;
-use crate::follow::{Host, follow};
 use crate::render::sanitize::printable;
 use crate::render::{json, screen};
 use crate::secrets::input;
-use crate::signals::Interrupts;
 use crate::{pipeline_file, runs};
 
 /// How many events `repo show` lists.
@@ -53,10 +51,7 @@ pub(super) async fn run(args: RepoArgs, output: Output) -> Result<u8, Failure> {
             let view = find(&client, &repository).await?;
             let request = StartRequest { file, reference, parameters: set.into_iter().collect(), id: None };
             let run = run_of(&client, &view, client.start_event(&view, &request).await?).await?;
-            if watch {
-                return follow(run, Host::Fleet(&client), None, output, &mut Interrupts::catch()?).await;
-            }
-            (format!("{run}\n"), json::line("submitted", &json!({ "run": run })))
+            return super::submit::watch_or_print(&client, run, watch, output).await;
         }
         RepoCommand::Approve { repository, commit } => {
             let events = client.approve(&find(&client, &repository).await?, commit.to_lowercase()).await?;

@@ -123,6 +123,7 @@ fn subject(event: &Trigger) -> String {
     }
 }
 
+/// Says what an event has led to. `page` is the URL of the repository's page, which has the same root as a run's page.
 fn result(event: &Trigger, page: &str) -> String {
     let root = page.rsplit_once("/repositories/").unwrap_or_default().0;
     let of_file = |Started { file, run, messages }: &Started| match run {

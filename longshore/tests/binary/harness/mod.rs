@@ -216,3 +216,8 @@ impl Process {
 pub fn run_id(first_line: &str) -> String {
     first_line.split_whitespace().nth(1).unwrap_or_else(|| panic!("no id in {first_line:?}")).to_owned()
 }
+
+/// The short form of a run's id.
+pub fn short(run: &str) -> &str {
+    &run[run.len() - 8..]
+}

@@ -1,0 +1,139 @@
+//! Node projects, with npm, pnpm or Yarn. The test step repeats the scripts that build the project.
+
+use serde_json::{Map, Value};
+
+use super::{Project, Recipe, version_numbers};
+use crate::failure::Failure;
+use crate::render::format::in_shell;
+
+/// The release with long-term support, for projects that name no version.
+const DEFAULT_MAJOR: u32 = 24;
+
+/// The names that `.nvmrc` may use for releases, as in `lts/iron`.
+const CODE_NAMES: [(&str, u32); 5] = [("gallium", 16), ("hydrogen", 18), ("iron", 20), ("jod", 22), ("krypton", 24)];
+
+/// The scripts that an installation runs, in their order. They often build the package.
+const INSTALL_SCRIPTS: [&str; 2] = ["postinstall", "prepare"];
+
+const MANIFESTS: [&str; 10] = [
+    "package.json",
+    "package-lock.json",
+    "npm-shrinkwrap.json",
+    "pnpm-lock.yaml",
+    "pnpm-workspace.yaml",
+    "yarn.lock",
+    ".npmrc",
+    ".yarnrc",
+    ".yarnrc.yml",
+    "*.patch",
+];
+
+/// Only the installation compiles a native addon.
+const ADDON_SOURCES: [&str; 5] = ["*.gyp", "*.c", "*.cc", "*.cpp", "*.h"];
+
+/// A package manager, and the commands that install it and then the project's packages.
+struct PackageManager {
+    program: &'static str,
+    install: Vec<String>,
+}
+
+pub(super) fn recipe(project: &Project) -> Result<Recipe, Failure> {
+    let package = project.json("package.json")?;
+    let PackageManager { program, install } = package_manager(project, &package)?;
+    let builds = INSTALL_SCRIPTS.into_iter().chain(["build"]).filter(|script| has_script(&package, script));
+    let mut cache_files = project.patterns(&MANIFESTS);
+    if project.has("binding.gyp") {
+        cache_files.extend(project.patterns(&ADDON_SOURCES));
+    }
+    cache_files.extend(installed_sources(project, &package));
+    let mut settings = Vec::new();
+    for file in [".npmrc", ".yarnrc", ".yarnrc.yml"] {
+        settings.extend(project.lines(file)?);
+    }
+    Ok(Recipe {
+        name: "node",
+        image: format!("node:{}", major_version(project, &package)?),
+        cache_files,
+        install,
+        test: builds.chain(["test"]).map(|script| format!("{program} run {script}")).collect(),
+        no_tests: (!has_script(&package, "test")).then_some("package.json has no script `test`"),
+        index_variables: &["NPM_CONFIG_REGISTRY", "npm_config_registry", "YARN_NPM_REGISTRY_SERVER"],
+        names_index: settings.iter().any(|line| !line.starts_with(';') && line.to_lowercase().contains("registry")),
+        ..Recipe::default()
+    })
+}
+
+/// The placeholder that `npm init` writes does not count.
+fn has_script(package: &Value, name: &str) -> bool {
+    package["scripts"][name].as_str().is_some_and(|script| !script.contains("no test specified"))
+}
+
+/// npm installs the other package managers, because Corepack ignores npm's registry and is not part of Node since 25.
+fn package_manager(project: &Project, package: &Value) -> Result<PackageManager, Failure> {
+    // The field looks like `pnpm@9.1.0+sha512.…`.
+    let field = package["packageManager"].as_str().unwrap_or_default();
+    let pinned = |prefix: &str| field.strip_prefix(prefix)?.split('+').next();
+    let through_npm = |program, release: String, install: &str| {
+        // `--force` replaces the Yarn that Node's image has.
+        let setup = format!("npm install --global --force {}", in_shell(&release));
+        PackageManager { program, install: vec![setup, install.to_owned()] }
+    };
+    if project.has("pnpm-lock.yaml") {
+        let lock = project.lines("pnpm-lock.yaml")?;
+        let format = lock.iter().find_map(|line| line.strip_prefix("lockfileVersion")).unwrap_or_default();
+        let reader = match version_numbers(format)[..] {
+            [5, ..] => "7",
+            [6, ..] => "8",
+            _ => "10",
+        };
+        let release = format!("pnpm@{}", pinned("pnpm@").unwrap_or(reader));
+        return Ok(through_npm("pnpm", release, "pnpm install --frozen-lockfile"));
+    }
+    if project.has("yarn.lock") {
+        // Since version 2, Yarn has another lock format, another package and other flags.
+        return Ok(if project.text("yarn.lock")?.contains("__metadata:") {
+            let release = format!("@yarnpkg/cli-dist@{}", pinned("yarn@").unwrap_or("4"));
+            through_npm("yarn", release, "yarn install --immutable")
+        } else {
+            let release = format!("yarn@{}", pinned("yarn@").unwrap_or("1"));
+            through_npm("yarn", release, "yarn install --frozen-lockfile")
+        });
+    }
+    let is_locked = project.has("package-lock.json") || project.has("npm-shrinkwrap.json");
+    let install = if is_locked { "npm ci" } else { "npm install" };
+    Ok(PackageManager { program: "npm", install: vec![install.to_owned()] })
+}
+
+/// The directories that only the installation copies or builds: `file:` dependencies, and the packages of a workspace
+/// that have an install script.
+fn installed_sources(project: &Project, package: &Value) -> Vec<String> {
+    let tables = ["dependencies", "devDependencies"].into_iter().filter_map(|table| package[table].as_object());
+    let versions = tables.flat_map(Map::values).filter_map(Value::as_str);
+    let mut dirs: Vec<&str> = versions.filter_map(|version| project.member(version.strip_prefix("file:")?)).collect();
+    if !package["workspaces"].is_null() || project.has("pnpm-workspace.yaml") {
+        // A package.json that is not valid may be a test's fixture.
+        let builds_itself = |dir: &&str| {
+            let member = project.json(&format!("{dir}/package.json")).unwrap_or_default();
+            INSTALL_SCRIPTS.iter().any(|script| has_script(&member, script))
+        };
+        dirs.extend(project.dirs_with("package.json").into_iter().filter(builds_itself));
+    }
+    dirs.into_iter().map(str::to_owned).collect()
+}
+
+fn major_version(project: &Project, package: &Value) -> Result<u32, Failure> {
+    let major_of = |text: &str| version_numbers(text).first().copied();
+    let named = [project.lines(".nvmrc")?, project.lines(".node-version")?].concat();
+    let from_file = named.first().and_then(|name| {
+        let code_name = CODE_NAMES.iter().find(|(code_name, _)| name.to_lowercase().ends_with(code_name));
+        code_name.map(|(_, major)| *major).or_else(|| major_of(name))
+    });
+    // A range looks like `^18 || >=20`.
+    let newest_allowed = |range: &str| {
+        let is_open = range.contains('>') && !range.contains('<');
+        major_of(range).map(|oldest| if is_open { oldest.max(DEFAULT_MAJOR) } else { oldest })
+    };
+    let ranges = package["engines"]["node"].as_str().unwrap_or_default().split("||");
+    let from_engines = ranges.filter(|range| !range.trim().starts_with('<')).filter_map(newest_allowed).max();
+    Ok(from_file.or(from_engines).unwrap_or(DEFAULT_MAJOR))
+}

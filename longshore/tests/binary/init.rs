@@ -1,0 +1,154 @@
+//! What `longshore init` writes, and how commands find that file. `tests/init` runs such pipelines with the real tools.
+
+use std::process::Command;
+
+use crate::harness::{Sandbox, ends_with, objects};
+
+const PIPELINE: &str = ".longshore/ci.yaml";
+const PACKAGE_JSON: (&str, &str) = ("package.json", r#"{"scripts": {"test": "node --test"}}"#);
+
+fn project(files: &[(&str, &str)]) -> Sandbox {
+    let sandbox = Sandbox::new();
+    for (name, text) in files {
+        sandbox.file(name, text);
+    }
+    sandbox
+}
+
+/// `longshore init` without the developer's own package indexes.
+fn init(project: &Sandbox, flags: &[&str]) -> Command {
+    let mut command = project.longshore(&["init"]);
+    command.args(flags).env_clear().env("PATH", std::env::var_os("PATH").unwrap());
+    command
+}
+
+fn read(project: &Sandbox, name: &str) -> String {
+    std::fs::read_to_string(project.path(name)).unwrap()
+}
+
+/// Returns the pipeline that `init` writes for these files, after checking that the pipeline is valid.
+#[track_caller]
+fn pipeline_for(files: &[(&str, &str)]) -> String {
+    let project = project(files);
+    ends_with(0, init(&project, &[]));
+    ends_with(0, project.longshore(&["plan"]));
+    read(&project, PIPELINE)
+}
+
+#[test]
+fn the_image_has_the_version_that_the_project_asks_for() {
+    let engines = |range: &str| format!(r#"{{"engines": {{"node": "{range}"}}}}"#);
+    for (files, image) in [
+        (&[("requirements.txt", ""), (".python-version", "# was 3.9\r\n3.12.4\r\n")][..], "python:3.12"),
+        (&[("pyproject.toml", "\u{feff}project = {requires-python = '<3.12, >=3.9'}")], "python:3.11"),
+        (&[PACKAGE_JSON, (".nvmrc", "lts/iron")], "node:20"),
+        (&[PACKAGE_JSON, (".node-version", "v22.3.0\n")], "node:22"),
+        (&[("package.json", &engines("^18 || ^20.5"))], "node:20"),
+        (&[("package.json", &engines(">=18"))], "node:24"),
+        (&[("go.mod", "module m\n\ngo 1.22.1 // not 1.30\ntoolchain go1.24.0\n")], "golang:1.24"),
+        (&[("go.mod", "module m\n\ngo 1.13\n")], "golang:1"),
+    ] {
+        let pipeline = pipeline_for(files);
+        assert!(pipeline.contains(&format!("image: \"{image}\"\n")), "{files:?}: {pipeline}");
+    }
+}
+
+#[test]
+fn extras_are_found_in_any_spelling_of_toml_and_not_in_texts() {
+    let pyproject = r#"
+[ project ] # the package
+description = """
+[project.optional-dependencies]
+testing = []
+"""
+[project.'optional-dependencies']
+docs = [
+    "dev==1",
+]
+'test' = ["pytest"]
+"#;
+    let pipeline = pipeline_for(&[("pyproject.toml", pyproject)]);
+    assert!(pipeline.contains("pip install -e '.[test]'\n"), "{pipeline}");
+}
+
+#[test]
+fn each_language_with_tests_gets_its_own_steps() {
+    let formatter = ("pyproject.toml", "[tool.ruff]\n");
+    let project = project(&[("Cargo.toml", ""), PACKAGE_JSON, formatter]);
+    assert!(ends_with(2, init(&project, &["--image", "tools"])).contains("choose one with --language"));
+    assert!(ends_with(0, init(&project, &[])).contains("python is left out"));
+    let plan = ends_with(0, project.longshore(&["plan"]));
+    assert!(plan.starts_with("ci: 4 steps") && plan.contains("test-node") && plan.contains("test-rust"), "{plan}");
+
+    assert!(ends_with(2, init(&project, &[])).contains("replace it with --force"));
+    let flags = ["--force", "--language", "rust", "--image", "tools", "--output", "json"];
+    let written = &objects(&ends_with(0, init(&project, &flags)))[0];
+    assert_eq!(*written, serde_json::json!({"type": "initialized", "files": [PIPELINE], "images": ["tools"]}));
+}
+
+#[test]
+fn a_project_that_cannot_be_read_gets_no_files() {
+    for (file, text, message) in [
+        ("README.md", "", "this directory has none of pyproject.toml"),
+        ("pyproject.toml", "[project]\nname = shop\n", "pyproject.toml is not valid TOML: line 2"),
+        ("package.json", "{,}", "package.json is not valid JSON"),
+    ] {
+        let project = project(&[(file, text)]);
+        let said = ends_with(2, init(&project, &[]));
+        assert!(said.contains(message), "{said}");
+        assert!(!project.path(".longshore").exists() && !project.path(".longshoreignore").exists());
+    }
+}
+
+#[test]
+fn the_index_is_copied_from_the_shell_but_its_password_is_not() {
+    let project = project(&[("requirements.txt", "")]);
+    let mut command = init(&project, &[]);
+    command.env("PIP_INDEX_URL", "https://me:hunter2@a.test/simple").env("PIP_EXTRA_INDEX_URL", "https://b.test");
+    command.env("UV_DEFAULT_INDEX", "http://localhost:3141");
+    assert!(ends_with(0, command).contains("UV_DEFAULT_INDEX is left out"));
+    let pipeline = read(&project, PIPELINE);
+    assert!(pipeline.contains("secrets: [PIP_INDEX_URL]") && pipeline.contains("https://b.test"), "{pipeline}");
+    assert!(!pipeline.contains("hunter2") && !pipeline.contains("localhost"), "{pipeline}");
+    ends_with(0, project.longshore(&["plan"]));
+}
+
+#[test]
+fn what_git_ignores_is_left_out_unless_git_tracks_it() {
+    let gitignore = (".gitignore", "# secrets\n.env\n*.log\n");
+    let project = project(&[PACKAGE_JSON, gitignore, ("tests/expected.log", "")]);
+    for args in [&["init", "--quiet"][..], &["add", "--force", "tests"]] {
+        let mut git = Command::new("git");
+        git.args(args).current_dir(project.path(""));
+        ends_with(0, git);
+    }
+    ends_with(0, init(&project, &[]));
+    let ignored = read(&project, ".longshoreignore");
+    assert!(ignored.contains("\nnode_modules/\n") && ignored.ends_with("\n.env\n"), "{ignored}");
+}
+
+#[test]
+fn without_a_file_the_only_pipeline_or_ci_is_used() {
+    let project = project(&[("src/main.c", "")]);
+    let add = |name: &str| {
+        let text = format!("{{name: {name}, steps: [{{name: a, image: i, run: x}}]}}");
+        project.file(&format!(".longshore/{name}.yaml"), &text);
+    };
+    assert!(ends_with(2, project.longshore(&["run"])).contains("write one with `longshore init`"));
+    add("nightly");
+    assert!(ends_with(0, project.longshore(&["plan"])).starts_with("nightly:"));
+    add("weekly");
+    let said = ends_with(2, project.longshore(&["run"]));
+    assert!(said.contains("name one: .longshore/nightly.yaml, .longshore/weekly.yaml"), "{said}");
+    add("ci");
+    assert!(ends_with(0, project.longshore(&["plan"])).starts_with("ci:"));
+
+    let plan_in_src = || {
+        let mut command = project.longshore(&["plan"]);
+        command.current_dir(project.path("src"));
+        command
+    };
+    ends_with(2, plan_in_src());
+    project.file(".git/HEAD", "");
+    assert!(ends_with(0, plan_in_src()).starts_with("ci:"));
+}
