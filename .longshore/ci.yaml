@@ -35,6 +35,7 @@ steps:
         docker-short: {make: test-docker ROWS=short}
         forge-short: {make: test-forge ROWS=short}
         security-short: {make: test-security ROWS=short}
+        init-short: {make: test-init ROWS=short}
     image: docker:cli
     services:
       - name: docker

@@ -20,6 +20,8 @@
 #   base-image.sh no-grafana TAG    a placeholder that passes Grafana's health check
 #   base-image.sh git TAG           this machine's glibc, git and ssh
 #   base-image.sh rust TAG          debian-cc with this machine's Rust and our crates
+#   base-image.sh with-python TAG, with-node TAG, with-rust TAG, with-go TAG
+#                                   this machine's tools of one language, like the language's official image
 #   base-image.sh test              the images of the tests: longshore-test/*
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
@@ -171,6 +173,7 @@ case ${1:-} in
     registry) host_image registry "${2:?a tag}" 'ENTRYPOINT ["entrypoint"]' ;;
     prometheus) host_image prometheus "${2:?a tag}" 'USER nobody' 'ENTRYPOINT ["entrypoint"]' ;;
     no-grafana) host_image no_grafana "${2:?a tag}" 'USER 472' 'ENTRYPOINT ["entrypoint"]' ;;
+    with-python | with-node | with-rust | with-go) host_image "${1/-/_}" "${2:?a tag}" ;;
     git) host_image git "${2:?a tag}" ;;
     rust)
         debian_files

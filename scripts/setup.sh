@@ -13,6 +13,8 @@
 #                    tests/web
 #   setup.sh security
 #                    what demo needs, gVisor, the tools that fetch packages, and the Python packages of tests/security
+#   setup.sh init-packages
+#                    pytest, uv, Poetry, pnpm and Yarn, which the long form of tests/init serves from its own index
 #   setup.sh sandboxes
 #                    what demo needs, what the image `base` is made of, and the Python packages of tests/sandboxes
 #   setup.sh harnesses
@@ -103,7 +105,7 @@ END
     if [ "$1" = packages ]; then echo 'have systemd-analyze| systemd'; fi
     if [ "$1" = web ]; then printf '%s\n' 'have mvn | maven' 'have javac | default-jdk-headless'; fi
     if [ "$1" = kernel ]; then printf '%s\n' 'have qemu-system-x86_64 | qemu-system-x86' 'have mke2fs | e2fsprogs'; fi
-    if [ "$1" = test ]; then echo 'have pgbouncer      | pgbouncer'; fi
+    if [ "$1" = test ]; then printf '%s\n' 'have pgbouncer | pgbouncer' 'have zsh | zsh' 'have fish | fish'; fi
     if [[ $1 =~ ^(chaos|bench|sandboxes|docker)$ ]]; then echo 'have pgrep          | procps'; fi
     if [[ $1 =~ ^(security|hosts)$ ]]; then echo 'have mke2fs         | e2fsprogs'; fi
     if [[ $1 =~ ^(test|security|sandboxes)$ ]]; then echo 'have runsc          | runsc'; fi
@@ -389,6 +391,22 @@ download_ci_packages() {
     mv "$dir.new" "$dir"
 }
 
+# The steps of tests/init have no Internet. Their Python is Debian's, so the wheels are for that version.
+download_init_packages() {
+    local dir=$cache/init-packages version
+    local -a wheels=(pytest==9.2.0 setuptools==80.9.0 pip==25.2 uv==0.9.5 poetry==2.2.1)
+    wheels+=(colorama==0.4.6) # uv also locks what pytest needs on Windows
+    local -a tarballs=(pnpm@10.18.3 yarn@1.22.22 @yarnpkg/cli-dist@4.10.3)
+    if [ "$(cat "$dir/wanted" 2>/dev/null)" = "${wheels[*]} ${tarballs[*]}" ]; then return; fi
+    say "downloading ${wheels[*]} from PyPI and ${tarballs[*]} from npm into $dir"
+    rm -rf "$dir"
+    version=$(/usr/bin/python3 -c 'import platform; print(platform.python_version())')
+    "$cache/security/bin/pip" download --quiet --disable-pip-version-check --dest "$dir" --only-binary :all: \
+        --python-version "$version" "${wheels[@]}"
+    npm pack --silent --pack-destination "$dir" "${tarballs[@]}" >/dev/null
+    echo "${wheels[*]} ${tarballs[*]}" >"$dir/wanted"
+}
+
 # Downloads what the benchmark's steps unpack and test (tests/bench/packages.rs). Django needs the last two wheels. The
 # others are never imported, so every machine takes them for the same version of Python.
 download_bench_packages() {
@@ -554,6 +572,7 @@ case ${1:-} in
         # shellcheck disable=SC2046
         install_packages $(echo 'have g++ | g++' | missing_packages)
         ;;
+    init-packages) download_init_packages ;;
     human-eval) install_human_eval all ;;
     data-libraries) install_python_packages scores libraries ;;
     package) install_cargo_deb ;;

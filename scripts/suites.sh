@@ -24,6 +24,7 @@ short() {
 2 docker-short     test-docker ROWS=short
 3 forge-short      test-forge ROWS=short
 3 security-short   test-security ROWS=short
+3 init-short       test-init ROWS=short
 END
 }
 
@@ -35,6 +36,7 @@ all() {
 - charts      test-charts
 - web         test-web
 - security    test-security
+- init        test-init
 - forge       test-forge
 - runners     test-runners
 - scores      test-scores

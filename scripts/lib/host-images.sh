@@ -96,6 +96,48 @@ docker_clients_rootfs() {
     install -D -t "$to/usr/libexec/docker/cli-plugins" "$cache"/docker-plugins/*
 }
 
+# ---- the images that `longshore init` names ------------------------------------------
+
+with_python_rootfs() {
+    python_rootfs "$1"
+    # `python -m venv` installs pip from these wheels.
+    copy "$1" /usr/share/python-wheels
+    # uv finds out which C library the system has from a shell that is not static.
+    install /bin/dash "$1/usr/bin/dash"
+    # Compiled wheels may need these libraries.
+    cp --parents -L /usr/lib/*-linux-gnu/lib{gcc_s,dl,pthread,rt,util}.so.[0-9] "$1"
+}
+
+with_node_rootfs() {
+    local to=$1 npm
+    npm=$(dirname "$(dirname "$(realpath "$(command -v npm)")")")
+    install -D "$(realpath "$(command -v node)")" "$to/usr/bin/node"
+    # Debian's npm keeps its modules in another directory, behind symbolic links.
+    if [ -d /usr/share/nodejs/npm ]; then mkdir -p "$to/usr/share" && cp -rL /usr/share/nodejs "$to/usr/share/"; fi
+    [ -e "$to$npm" ] || copy "$to" "$npm"
+    script "$to" npm <<<"exec node $npm/bin/npm-cli.js \"\$@\""
+}
+
+with_rust_rootfs() {
+    local to=$1 sysroot
+    sysroot=$(rustc --print sysroot)
+    install -D -t "$to/usr/local/bin" "$sysroot"/bin/{cargo,rustc,rustdoc}
+    tar -C "$sysroot" --exclude=lib/rustlib/src -cf - lib | tar -C "$to/usr/local" -xf -
+    # rustc links through cc, which needs no compiler for that.
+    install "$(realpath /usr/bin/cc)" "$to/usr/bin/cc"
+    install "$(realpath /usr/bin/ld)" "$to/usr/bin/ld"
+    copy "$to" /usr/lib/gcc/*/*/{collect2,crt*.o,libgcc*,liblto_plugin.so,lto-wrapper} \
+        /usr/lib/*-linux-gnu/{*crt[1in].o,lib{c,m}.so,libmvec.so.1,lib{c_nonshared,dl,pthread,rt,util}.a}
+}
+
+with_go_rootfs() {
+    local to=$1
+    mkdir -p "$to/usr/local/go"
+    tar -C "$(go env GOROOT)" --dereference --exclude=./test --exclude=./api --exclude=./src/cmd --exclude=testdata \
+        --exclude='*_test.go' -cf - . | tar -C "$to/usr/local/go" -xf -
+    script "$to" go <<<'exec /usr/local/go/bin/go "$@"'
+}
+
 # ---- the images of compose.yaml and Dockerfile ---------------------------------------
 
 rabbitmq_rootfs() {
@@ -186,16 +228,11 @@ END
 
 # Adds the tools that download packages, and sudo for the user `dev`.
 tools_rootfs() {
-    local to=$1 npm
+    local to=$1
     python_rootfs "$to"
-    npm=$(dirname "$(dirname "$(realpath "$(command -v npm)")")")
+    with_node_rootfs "$to"
     copy "$to" /usr/bin/{curl,git,apt-get,dpkg} /usr/lib/git-core/git-remote-http{,s} /usr/lib/apt/methods /usr/share/dpkg
-    install -D "$(realpath "$(command -v node)")" "$to/usr/bin/node"
     install -D "$(rustup which cargo 2>/dev/null || command -v cargo)" "$to/usr/bin/cargo"
-    # Debian's npm keeps its modules in another directory, behind symbolic links.
-    if [ -d /usr/share/nodejs/npm ]; then mkdir -p "$to/usr/share" && cp -rL /usr/share/nodejs "$to/usr/share/"; fi
-    [ -e "$to$npm" ] || copy "$to" "$npm"
-    script "$to" npm <<<"exec node $npm/bin/npm-cli.js \"\$@\""
     mkdir -p "$to"/etc/apt/{apt.conf.d,preferences.d} "$to"/var/{lib/{apt/lists/partial,dpkg},cache/apt/archives/partial}
     touch "$to/var/lib/dpkg/status"
     sudo_for "$to" dev 1500 /tmp /bin/sh

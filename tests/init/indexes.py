@@ -1,0 +1,94 @@
+"""A package index for each language. Each has the library `prices` in two versions, whose `tax()` is 20 and 25."""
+
+import hashlib
+import io
+import json
+import os
+import re
+import tarfile
+import zipfile
+from collections import defaultdict
+from pathlib import Path
+
+from packages import put, tgz
+
+TAXES = {"1.0.0": 20, "1.1.0": 25}
+# Released packages, such as pytest and pnpm. The short form of the suite has none.
+DOWNLOADS = Path(os.environ["LONGSHORE_TEST_CACHE"]) / "init-packages"
+
+
+def publish(folder, url):
+    """Writes the indexes into a folder that a web server shows at `url`."""
+    pypi(folder / "pypi")
+    npm(folder / "npm", f"{url}/npm")
+    cargo(folder / "cargo", f"{url}/cargo")
+    go(folder / "go")
+
+
+def zipped(files):
+    packed = io.BytesIO()
+    with zipfile.ZipFile(packed, "w") as archive:
+        for name, text in files.items():
+            archive.writestr(name, text)
+    return packed.getvalue()
+
+
+def pypi(folder):
+    wheels = {path.name: path.read_bytes() for path in DOWNLOADS.glob("*.whl")}
+    for version, tax in TAXES.items():
+        about = f"prices-{version}.dist-info"
+        files = {
+            "prices.py": f"def tax():\n    return {tax}\n",
+            f"{about}/METADATA": f"Metadata-Version: 2.1\nName: prices\nVersion: {version}\n",
+            f"{about}/WHEEL": "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n",
+        }
+        record = "".join(f"{name},,\n" for name in [*files, f"{about}/RECORD"])
+        wheels[f"prices-{version}-py3-none-any.whl"] = zipped(files | {f"{about}/RECORD": record})
+    pages = defaultdict(str)
+    for name, content in wheels.items():
+        put(folder / "files" / name, content)
+        link = f"../files/{name}#sha256={hashlib.sha256(content).hexdigest()}"
+        pages[re.sub(r"[_.]+", "-", name.split("-")[0]).lower()] += f'<a href="{link}">{name}</a>\n'
+    for project, links in pages.items():
+        put(folder / project / "index.html", f"<!DOCTYPE html>\n{links}")
+
+
+def npm(folder, url):
+    tarballs = [path.read_bytes() for path in DOWNLOADS.glob("*.tgz")]
+    for version, tax in TAXES.items():
+        about = json.dumps({"name": "prices", "version": version})
+        tarballs.append(tgz({"package/package.json": about, "package/index.js": f"exports.tax = () => {tax};\n"}))
+    releases = defaultdict(dict)
+    for content in tarballs:
+        with tarfile.open(fileobj=io.BytesIO(content)) as tar:
+            about = json.load(tar.extractfile("package/package.json"))
+        path = f"files/{about['name']}-{about['version']}.tgz"
+        put(folder / path, content)
+        dist = {"tarball": f"{url}/{path}", "shasum": hashlib.sha1(content).hexdigest()}
+        releases[about["name"]][about["version"]] = about | {"dist": dist}
+    for name, versions in releases.items():
+        put(folder / name, json.dumps({"name": name, "dist-tags": {"latest": max(versions)}, "versions": versions}))
+
+
+def cargo(folder, url):
+    put(folder / "config.json", json.dumps({"dl": f"{url}/files"}))
+    entries = []
+    for version, tax in TAXES.items():
+        manifest = f'[package]\nname = "prices"\nversion = "{version}"\nedition = "2021"\n'
+        root = f"prices-{version}"
+        crate = tgz({f"{root}/Cargo.toml": manifest, f"{root}/src/lib.rs": f"pub fn tax() -> u32 {{ {tax} }}\n"})
+        put(folder / f"files/prices/{version}/download", crate)
+        checksum = hashlib.sha256(crate).hexdigest()
+        entries.append({"name": "prices", "vers": version, "deps": [], "features": {}, "cksum": checksum})
+    put(folder / "pr/ic/prices", "\n".join(map(json.dumps, entries)))
+
+
+def go(folder):
+    module = "packages.test/prices"
+    releases = folder / module / "@v"
+    put(releases / "list", "".join(f"v{version}\n" for version in TAXES))
+    for version, tax in TAXES.items():
+        files = {"go.mod": f"module {module}\n", "prices.go": f"package prices\n\nfunc Tax() int {{ return {tax} }}\n"}
+        put(releases / f"v{version}.info", json.dumps({"Version": f"v{version}"}))
+        put(releases / f"v{version}.mod", files["go.mod"])
+        put(releases / f"v{version}.zip", zipped({f"{module}@v{version}/{name}": it for name, it in files.items()}))
