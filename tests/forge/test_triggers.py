@@ -293,3 +293,12 @@ def test_a_file_includes_others_of_its_commit_and_nothing_outside(fleet, app, tm
     (app.folder / ".longshore/parts/shared.yaml").symlink_to(tmp_path / "outside.yaml")
     assert "there is no such file" in app.status(app.push({}))["description"]
     assert "leads outside" in fleet.refused("plan", app.folder / CI)
+
+
+@pytest.mark.short
+def test_a_split_step_with_paths_runs_all_its_parts_until_all_have_passed(fleet, app):
+    step = {"paths": ["src/**"], "split": {"parts": 2, "list": "ls src"}, "run": 'cd src; ! grep broken "$@"'}
+    app.status(app.push({".longshore/ci.yaml": pipeline("push", step), "src/a": "", "src/b": "broken"}))
+    commit = app.push({"README": "unrelated"})
+    assert app.status(commit)["status"] == "failure"
+    assert [len(it["attempts"]) for it in fleet.settled(fleet.runs(app.view, commit)[0]["run"])["steps"]] == [1, 1]

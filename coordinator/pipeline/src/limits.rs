@@ -192,6 +192,11 @@ pub(super) fn is_shell(program: &str) -> bool {
     matches!(program.rsplit('/').next(), Some("sh" | "ash" | "bash" | "dash" | "ksh" | "zsh"))
 }
 
+/// Whether a shell's argument is `-c`, alone or among other flags.
+pub(crate) fn is_script_flag(word: &str) -> bool {
+    word.starts_with('-') && !word.starts_with("--") && word.contains('c')
+}
+
 pub(super) fn command(command: &Command) -> Check {
     match command {
         Command::Script { script, shell } => {

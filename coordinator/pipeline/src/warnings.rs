@@ -8,9 +8,9 @@ use longshore_protocol::StepName;
 use longshore_protocol::job::Command;
 
 use super::deferred::Template;
-use super::expression::{OPEN, references};
+use super::expression::references;
 use super::file::keys::RawPipeline;
-use super::limits::is_shell;
+use super::limits::{is_script_flag, is_shell};
 use super::members::heads_of;
 use super::model::{Parent, Pipeline, PlannedStep, SnapshotRule, SourceDir};
 use super::row_value::uses_row;
@@ -29,7 +29,6 @@ pub(super) fn of(raw: &RawPipeline, pipeline: &Pipeline) -> Vec<String> {
         let found = [
             value_in_script(step),
             sources_in_cache(step),
-            lost_tests(step),
             heads[at].and_then(|_| image_for_each_row(step)),
             heads[at].and_then(|head| rows_in_key(step, &pipeline.steps[head], &by_name)),
             parent.filter(|_| !with_pool.contains(name)).and_then(|parent| other_pool(step, parent)),
@@ -52,24 +51,6 @@ fn other_pool(child: &PlannedStep, parent: &PlannedStep) -> Option<String> {
              `pool: {own}` if that is intended",
             parent.name.base()
         )
-    })
-}
-
-/// Warns if the parts of a step with `split` would not run exactly the listed tests.
-fn lost_tests(step: &PlannedStep) -> Option<String> {
-    if step.spec.features.split.as_ref()?.containing.contains(OPEN) {
-        return Some("`split.containing` is compared as it is written; use the template in `split.list`".to_owned());
-    }
-    let Command::Argv(words) = &step.spec.command else { return None };
-    if words.iter().any(|word| word == "$@") {
-        return Some("remove `$@` from `command`: a part's tests are appended to it".to_owned());
-    }
-    // A shell takes the first word after its script as `$0`, which is not in `$@`.
-    let ends_with_script =
-        matches!(&words[..], [before @ .., flag, _] if is_script_flag(flag) && before.iter().any(|it| is_shell(it)));
-    ends_with_script.then(|| {
-        "the shell in `command` does not pass all of a part's tests on; put the script under `run`, with \"$@\""
-            .to_owned()
     })
 }
 
@@ -149,8 +130,4 @@ fn shell_script(words: &[Template]) -> Option<&Template> {
     words.find(|word| is_shell(&word.to_string()))?;
     words.find(|word| is_script_flag(&word.to_string()))?;
     words.find(|word| !word.is_plain() || !word.to_string().starts_with('-'))
-}
-
-fn is_script_flag(word: &str) -> bool {
-    word.starts_with('-') && !word.starts_with("--") && word.contains('c')
 }

@@ -1,7 +1,7 @@
 //! Determines which steps passed in an earlier run, so that a `paths` filter can skip them if their files are
 //! unchanged.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use longshore_core::view::{RunOutcome, RunView};
 use longshore_pipeline::{Pipeline, When};
@@ -30,5 +30,10 @@ pub(crate) fn passed_steps(pipeline: &Pipeline, run: &RunView) -> BTreeMap<StepN
         };
         Some((step.name.clone(), passed))
     });
-    verdicts.collect()
+    let mut verdicts: BTreeMap<_, _> = verdicts.collect();
+    // The next run divides the tests differently, so a failed test may move into a part that has passed here.
+    let parts = || pipeline.steps.iter().filter(|step| step.spec.features.split.is_some()).map(|step| &step.name);
+    let failed: BTreeSet<_> = parts().filter(|name| verdicts.get(name) == Some(&false)).map(StepName::base).collect();
+    verdicts.extend(parts().filter(|name| failed.contains(name.base())).map(|name| (name.clone(), false)));
+    verdicts
 }

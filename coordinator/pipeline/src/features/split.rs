@@ -6,7 +6,8 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::diagnostic::Diagnostic;
-use crate::limits::{self, Check};
+use crate::expression::OPEN;
+use crate::limits::{self, Check, is_script_flag, is_shell};
 use crate::matrix::{Values, instance_name};
 use crate::reader::Reader;
 use crate::syntax::tree::Node;
@@ -62,14 +63,13 @@ pub(crate) fn read(
         return reader
             .check(Err("the matrix's values are too long for a step with `split`".to_owned()), step.get("split"));
     }
+    reader.check(passes_tests_on(command), step.get("run").or(step.get("command")))?;
+    if raw.containing.as_ref().is_some_and(|text| text.contains(OPEN)) {
+        let message = "`split.containing` is compared as it is written; use the template in `split.list`";
+        return reader.check(Err(message.to_owned()), step.get("split")?.get("containing"));
+    }
     let shell = match command {
-        Command::Script { script, shell } if ["$@", "$*", "${@", "${*"].iter().any(|it| script.contains(it)) => {
-            shell.clone()
-        }
-        Command::Script { .. } => {
-            let message = "every part would run all tests: pass \"$@\", which has the part's share, to the test runner";
-            return reader.check(Err(message.to_owned()), step.get("run"));
-        }
+        Command::Script { shell, .. } => shell.clone(),
         Command::Argv(_) => vec!["/bin/sh".to_owned(), "-e".to_owned()],
     };
     let list = reader.render(&raw.list, step.get("split")?.get("list"), values)?;
@@ -81,6 +81,28 @@ pub(crate) fn read(
         containing: raw.containing.clone().unwrap_or_default(),
         durations: None,
     })
+}
+
+/// Refuses a command with which the parts would not run exactly the listed tests.
+fn passes_tests_on(command: &Command) -> Check {
+    let problem = match command {
+        Command::Script { script, .. } if !["$@", "$*", "${@", "${*"].iter().any(|it| script.contains(it)) => {
+            "every part would run all tests: pass \"$@\", which has the part's share, to the test runner"
+        }
+        Command::Argv(words) if words.iter().any(|word| word == "$@") => {
+            "remove `$@` from `command`: a part's tests are appended to it"
+        }
+        Command::Argv(words) if ends_with_script(words) => {
+            "the shell in `command` would lose a part's first test; put the script under `run`, with \"$@\""
+        }
+        Command::Script { .. } | Command::Argv(_) => return Ok(()),
+    };
+    Err(problem.to_owned())
+}
+
+/// A shell takes the first word after its script as `$0`, which is not in `$@`.
+fn ends_with_script(words: &[String]) -> bool {
+    matches!(words, [before @ .., flag, _] if is_script_flag(flag) && before.iter().any(|it| is_shell(it)))
 }
 
 pub(crate) fn check(split: &Split) -> Check {

@@ -1,6 +1,6 @@
 //! The key `split`: the parts that it makes, and the steps that cannot have it.
 
-use longshore_pipeline::{self as pipeline, Parent, Pipeline, Submission};
+use longshore_pipeline::{self as pipeline, Parent, Pipeline};
 use longshore_protocol::features::Split;
 
 use super::{names, parse, plan};
@@ -111,17 +111,15 @@ fn a_submitted_part_is_validated() {
 }
 
 #[test]
-fn a_command_that_would_lose_tests_gets_a_warning() {
-    let warnings = |keys: &str| pipeline::parse_for(&Submission::default(), "p.yaml", &file(keys)).unwrap().warnings;
-    for (command, count) in [
-        ("[pytest]", 0),
-        ("[pytest, -c, setup.cfg]", 0),
-        ("[sh, -c, 'pytest \"$@\"', sh]", 0),
-        ("[sh, -c, 'pytest \"$@\"']", 1),
-        ("[bash, -ec, pytest]", 1),
-        ("[pytest, $@]", 1),
-    ] {
-        assert_eq!(warnings(&format!("{SPLIT}, command: {command}")).len(), count, "{command}");
+fn a_command_that_would_lose_tests_is_refused() {
+    for command in ["[pytest]", "[pytest, -c, setup.cfg]", "[sh, -c, 'pytest \"$@\"', sh]"] {
+        plan(&file(&format!("{SPLIT}, command: {command}")));
     }
-    assert_eq!(warnings(&format!("split: {{parts: 2, list: ls, containing: '${{{{ run.name }}}}'}}, {RUN}")).len(), 1);
+    for (command, words) in
+        [("[sh, -c, 'pytest \"$@\"']", "first test"), ("[bash, -ec, pytest]", "first test"), ("[pytest, $@]", "remove")]
+    {
+        assert!(errors(&file(&format!("{SPLIT}, command: {command}"))).contains(words), "{command}");
+    }
+    let templated = format!("split: {{parts: 2, list: ls, containing: '${{{{ run.name }}}}'}}, {RUN}");
+    assert!(errors(&file(&templated)).contains("as it is written"));
 }
