@@ -173,7 +173,7 @@ def test_a_reusable_workflow_gets_the_label_that_it_names(gitea, fleet, app, tmp
     shared.push(called("far", "${{ inputs.size }}"))
     far = {"uses": f"{shared.name}/.github/workflows/far.yaml@main", "with": {"size": "wide"}}
     calls = workflow(a={"uses": "./.github/workflows/near.yaml"}, b=far, c=job("df -m /dev/shm"))
-    jobs = app.passes(called("near", "tiny") | calls)
+    jobs = app.passes(called("near", ["self-hosted", "tiny"]) | calls)
     # /dev/shm has half of a label's memory.
     for name, megabytes in {"a": 250, "b": 750, "c": 512}.items():
         assert f" {megabytes} " in jobs[name]["log"]

@@ -27,9 +27,9 @@ pub(crate) struct Callers(Vec<Caller>);
 
 struct Caller {
     job: u64,
-    /// The values that the called jobs' `runs-on` may have.
-    labels: Vec<String>,
-    first_since: Option<Instant>,
+    /// For each called job, the values that its `runs-on` may have.
+    labels: Vec<Vec<String>>,
+    since: Instant,
 }
 
 /// The runners that may exist while callers are queued.
@@ -48,26 +48,41 @@ impl Callers {
         queues: &mut BTreeMap<Vec<String>, Vec<&Job>>,
     ) -> Option<Turn> {
         let default = policy.default.as_ref().or(policy.labels.keys().next())?;
-        let label_of =
-            |it: &Caller| vec![it.labels.iter().find(|it| policy.labels.contains_key(*it)).unwrap_or(default).clone()];
+        let label_of = |caller: &Caller| caller.runs_on(policy).unwrap_or_else(|| vec![default.clone()]);
         let jobs = queues.remove(&Vec::new()).unwrap_or_default();
         self.0.retain(|caller| jobs.iter().any(|job| job.id == caller.job));
         for job in jobs {
             let position = self.0.iter().position(|caller| caller.job == job.id).unwrap_or(self.0.len());
             if position == self.0.len() {
                 let labels = retrying(READING_MAX, || called_labels(forge, job)).await.unwrap_or_default();
-                self.0.push(Caller { job: job.id, labels, first_since: None });
+                self.0.push(Caller { job: job.id, labels, since: Instant::now() });
             }
             queues.entry(label_of(&self.0[position])).or_default().push(job);
         }
-        let waited = self.0.first_mut()?.first_since.get_or_insert_with(Instant::now).elapsed();
+        let waited = self.0.first()?.since.elapsed();
         let runs_on = label_of(&self.0[0]);
         let runners_max = self.0.iter().position(|it| label_of(it) != runs_on).unwrap_or(usize::MAX);
         (waited < PRECEDENCE_MAX).then_some(Turn { runs_on, runners_max })
     }
 }
 
-async fn called_labels(forge: &Forge, job: &Job) -> Result<Vec<String>> {
+impl Caller {
+    /// The labels of the first called job that the policy serves. If that job's `runs-on` has an expression, its values
+    /// are alternatives.
+    fn runs_on(&self, policy: &RunnerPolicy) -> Option<Vec<String>> {
+        let mut choices = self.labels.iter().flat_map(|words| {
+            let alternatives = words.iter().any(|word| word.contains("${{")).then(|| words.chunks(1));
+            let mut alternatives: Vec<_> = alternatives.into_iter().flatten().collect();
+            alternatives.sort_by_key(|word| !policy.labels.keys().any(|name| name.eq_ignore_ascii_case(&word[0])));
+            [&words[..]].into_iter().chain(alternatives)
+        });
+        let mut words = choices.find(|words| policy.label_for(words).is_some())?.to_vec();
+        words.sort();
+        Some(words)
+    }
+}
+
+async fn called_labels(forge: &Forge, job: &Job) -> Result<Vec<Vec<String>>> {
     let run = forge.run_of(job).await?;
     let mut text = None;
     for directory in [".gitea", ".github"] {
@@ -87,7 +102,7 @@ async fn called_labels(forge: &Forge, job: &Job) -> Result<Vec<String>> {
             if called.uses.is_some() {
                 pending.push_back(called);
             } else {
-                labels.extend(called.labels);
+                labels.push(called.labels);
             }
         }
     }
