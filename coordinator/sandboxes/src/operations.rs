@@ -302,7 +302,8 @@ impl Sandboxes {
         } else if container == record.container {
             Ok(())
         } else {
-            let reason = "a sandbox cannot keep its processes and change its memory or CPUs; resume it with `reboot`";
+            let reason = "a sandbox cannot keep its processes and change its memory or CPUs; give `on_resume` the \
+                          action `reboot`";
             Err(SandboxError::Invalid(reason.to_owned()))
         }
     }

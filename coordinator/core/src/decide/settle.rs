@@ -150,7 +150,7 @@ impl Core {
         workers.reverse();
         let reason = InfraCause::Poison.with(format_args!(
             "{} workers were lost one after the other while they ran it: {}; find out what it does to its host (memory, \
-             disk, the Engine), then retry it with `longshore retry --only infra`",
+             disk, the Engine), then retry it with `longshore retry RUN --only infra`",
             step.charged.lost,
             workers.join(", ")
         ));

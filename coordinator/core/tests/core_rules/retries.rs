@@ -94,7 +94,7 @@ fn a_step_that_lost_three_workers_is_poison() {
     }
     let outcome = core.outcome_text(run, "s");
     assert!(outcome.starts_with("infra{lease, poison: 3 workers were lost"), "{outcome}");
-    assert!(outcome.contains(": a, b, c;") && outcome.contains("longshore retry --only infra"), "{outcome}");
+    assert!(outcome.contains(": a, b, c;") && outcome.contains("longshore retry RUN --only infra"), "{outcome}");
     // The user retries the run. Workers that were lost earlier no longer count against the step, and are not listed
     // again.
     core.retry(run, &[]);

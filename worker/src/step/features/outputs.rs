@@ -167,7 +167,7 @@ async fn pack<E: Engine>(
             }
             (Extracted::TooLarge(file), _) => problems.push(Problem::Own(format!(
                 "with `{file}` the outputs have more than {bytes_max} bytes, the limit of worker {} \
-                 (`--outputs-bytes-max`)",
+                 (`longshore worker --outputs-bytes-max`)",
                 context.id
             ))),
             (Extracted::Unreadable(reason), _) => {

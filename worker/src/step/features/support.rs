@@ -80,7 +80,7 @@ fn needs_default_runtime(step: &StepSpec) -> Option<&'static str> {
             features.shape.caches.iter().any(|cache| cache.exclusive),
             "a cache cannot be `exclusive`: others would not see its lock",
         ),
-        (step.network == Network::Bridge, "`network: bridge` is not offered; write `internet` or `allow`"),
+        (step.network == Network::Bridge, "`network: bridge` is not offered; write `internet` or `{allow: [HOST]}`"),
         (features.shape.sudo, "`sudo` gains nothing; give the step `user: root`"),
     ];
     needs.into_iter().find_map(|(is_so, what)| is_so.then_some(what))
