@@ -292,7 +292,8 @@ impl Command {
     }
 
     fn sample_memory(&mut self, now_ms: u64, groups: &Groups) {
-        if self.sample_at_ms.is_some_and(|at| now_ms >= at) {
+        let is_idle = self.sandbox.as_deref().is_some_and(Sandbox::is_idle);
+        if self.sample_at_ms.is_some_and(|at| now_ms >= at) && !is_idle {
             self.usage.peak_memory_bytes = self.usage.peak_memory_bytes.max(groups.used_bytes());
             let pause = (now_ms - self.started_ms) / 10;
             self.sample_at_ms = Some(now_ms + pause.clamp(*SAMPLE_MS.start(), *SAMPLE_MS.end()));

@@ -50,6 +50,9 @@ impl Repositories {
     /// Is notified when the Git host says that a job of the repository with this id has changed. Such a hint is not
     /// stored, because a new leader lists the jobs anyway.
     pub fn job_hints(&self, repository: &str) -> Arc<Notify> {
-        Arc::clone(self.job_hints.lock().entry(repository.to_owned()).or_default())
+        let mut all = self.job_hints.lock();
+        // Forget the repositories that nobody listens for any more.
+        all.retain(|_, hints| Arc::strong_count(hints) > 1);
+        Arc::clone(all.entry(repository.to_owned()).or_default())
     }
 }

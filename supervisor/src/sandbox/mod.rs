@@ -135,6 +135,11 @@ impl Sandbox {
         self.life.is_over(now_ms)
     }
 
+    /// Whether no process was running in the last loop iteration.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.idle_at_ms.is_some()
+    }
+
     /// Takes the lines of the [`command_log`] that are due by this time, each with its time of day.
     pub(crate) fn take_log(&mut self, by_ms: u64) -> Vec<(String, u64)> {
         self.processes.log.take(by_ms)

@@ -165,7 +165,7 @@ pub(super) async fn read_all<E: Engine>(context: &Context<E>, task: &Task) -> Ve
     let mut found = Vec::new();
     for Service { name, docker, .. } in task.job.spec.features.sidecars() {
         let read_exit = || async { exit_of(context, task.workspace.container(), name).await.ok().flatten() };
-        let own_exit = read_exit().await;
+        let own_exit = if *docker { None } else { read_exit().await };
         let log = read_log(context, task, name).await;
         // A step's Engine is killed with the step's other processes, and Docker may not have noticed that before.
         let exit = if *docker { read_exit().await.filter(|exit| exit.oom_killed) } else { own_exit };
