@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use longshore_documents::random;
 use longshore_documents::repositories::{
-    Credentials, DueTriggers, EventOrders, HookState, HookStates, Notes, Overviews, POLL_BESIDE_WEBHOOK_MS, POLL_MS,
-    RemovedRepositories, StoredRepositories, StoredRepository, Tip, Tips, WaitingTriggers, note_changes, save_trigger,
+    BranchVerdicts, Credentials, DueTriggers, EventOrders, HookState, HookStates, Notes, Overviews,
+    POLL_BESIDE_WEBHOOK_MS, POLL_MS, RemovedRepositories, StoredRepositories, StoredRepository, Tip, Tips,
+    WaitingTriggers, note_changes, save_trigger,
 };
 use longshore_driver::request::Request;
 use longshore_protocol::process::wall_ms;
@@ -243,6 +244,7 @@ impl Repositories {
             Tip::remove(id, &name, &mut changes);
         }
         changes.extend(EventOrders::delete(id));
+        changes.extend(BranchVerdicts::delete(id));
         let queued = self.service.store.list::<DueTriggers>(&prefix).await?;
         let waiting = self.service.store.list::<WaitingTriggers>(&prefix).await?;
         for trigger in queued.into_iter().chain(waiting) {

@@ -195,6 +195,7 @@ mod tests {
     fn record(state: SandboxState) -> Record {
         Record {
             id: "0a1b".to_owned(),
+            former_runs: Vec::new(),
             tenant: "acme".to_owned(),
             template: "base".to_owned(),
             container: Container {

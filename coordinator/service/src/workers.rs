@@ -6,7 +6,9 @@ use longshore_core::view::{RunningStep, WorkerView};
 use longshore_driver::request::Request;
 use longshore_protocol::WorkerId;
 use longshore_protocol::capabilities::Capabilities;
+use longshore_wire::workers::Hosts;
 
+use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::service::Service;
 
@@ -19,6 +21,11 @@ impl Service {
     /// run's database file.
     pub fn workers(&self) -> Vec<WorkerView> {
         self.live.as_ref().map(|live| live.workers.borrow().clone()).unwrap_or_default()
+    }
+
+    /// The names of the workers' hosts. A repository's visitors see nothing of the fleet, and get none.
+    pub fn hosts(&self, caller: &Caller) -> Hosts {
+        if caller.repositories.is_some() { Hosts::default() } else { Hosts::of(&self.workers()) }
     }
 
     /// Lists up to `limit` steps that are running on workers, for all tenants. Only the leader can answer.

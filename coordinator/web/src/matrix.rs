@@ -88,7 +88,7 @@ pub(crate) async fn show(
         "progress": Progress::of_matrix(name, steps).ok_or(ServiceError::NotFound("step"))?,
         "failures": Failures::of_steps(&service, found, steps).await?,
         "histogram": histogram(&durations(steps)),
-        "table": table(steps, &asked, cursor as usize, &Hosts::of(&service.workers()))?,
+        "table": table(steps, &asked, cursor as usize, &service.hosts(&caller))?,
     });
     frame.page("matrix.html", shown).await
 }

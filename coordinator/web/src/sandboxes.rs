@@ -28,7 +28,7 @@ pub(crate) async fn list(State(service): State<Arc<Service>>, Extension(caller):
     live.retain(|record| caller.sees(&record.tenant) && record.ending().is_none());
     let past = service.store.page::<PastSandboxes>("", "", EXAMINED_MAX).await?;
     let past = past.iter().filter(|it| caller.sees(&it.tenant)).take(PAST_MAX).map(|it| json!(it));
-    let hosts = Hosts::of(&service.workers());
+    let hosts = service.hosts(&caller);
     let rows: Vec<_> = live.iter().rev().take(LIVE_MAX).map(|record| describe(record, &hosts)).chain(past).collect();
     Ok(page("sandboxes.html", Some(&caller), &json!({ "rows": rows, "more": live.len().saturating_sub(LIVE_MAX) })))
 }
@@ -42,7 +42,7 @@ pub(crate) async fn show(State(service): State<Arc<Service>>, Extension(caller):
     };
     let summary = summary.filter(|it| caller.sees(&it.tenant)).ok_or(ServiceError::NotFound("sandbox"))?;
     let commands = Commands::of(&service, &summary.runs).await?;
-    let sandbox = record.map_or_else(|| json!(summary), |record| describe(&record, &Hosts::of(&service.workers())));
+    let sandbox = record.map_or_else(|| json!(summary), |record| describe(&record, &service.hosts(&caller)));
     Ok(page("sandbox.html", Some(&caller), &json!({ "sandbox": sandbox, "commands": commands })))
 }
 

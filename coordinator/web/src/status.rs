@@ -77,6 +77,10 @@ impl Status {
                     detail: if detail.is_empty() { word.to_owned() } else { detail },
                 }
             }
+            // Too few of the step's rows have passed.
+            (Some(outcome @ Outcome::Error { .. }), _) if step.rows.iter().any(|it| it.counts.results() > 0) => {
+                Self { word: "failed", ..Self::of_outcome(outcome) }
+            }
             (Some(outcome), _) => Self::of_outcome(outcome),
             (None, _) if step.cancelling => Self::new(Class::Running, "cancelling"),
             (None, _) if step.awaits_approval.is_some() => Self::new(Class::Waiting, "needs approval"),

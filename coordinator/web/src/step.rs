@@ -18,7 +18,6 @@ use longshore_service::results::Member;
 use longshore_service::runs::steps::{step_definition, step_of};
 use longshore_service::{Service, ServiceError};
 use longshore_wire::tokens::Scope;
-use longshore_wire::workers::Hosts;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -93,7 +92,7 @@ pub(crate) async fn with_log(frame: &Frame<'_>, name: StepName, chosen: &Chosen)
     let summary = &view.summary;
     let definition = step_definition(found, caller, &name).await?;
     let (step, mut why) = service.explain(found, name).await?;
-    let hosts = Hosts::of(&service.workers());
+    let hosts = service.hosts(caller);
     for sentence in why.timeline.iter_mut().map(|event| &mut event.text).chain(&mut why.now) {
         *sentence = hosts.name_in(sentence);
     }

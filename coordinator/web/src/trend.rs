@@ -17,8 +17,9 @@ use longshore_wire::repositories::labels::{BRANCH, REPEATS};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::frame::Frame;
 use crate::history::{Branch, of_pipeline};
-use crate::render::{Answer, page};
+use crate::render::Answer;
 use crate::runs::Row;
 use crate::usual::Figures;
 
@@ -55,16 +56,17 @@ pub(crate) async fn show(
     run: Result<Path<RunId>, PathRejection>,
     wanted: Result<Query<Wanted>, QueryRejection>,
 ) -> Answer {
-    let run = service.run_of(&caller, run?.0).await?.summary;
+    let frame = Frame::of(&service, &caller, run?.0).await?;
+    let run = &frame.view.summary;
     let branch = wanted?.0.branch.or_else(|| run.labels.get(BRANCH).cloned()).filter(|branch| !branch.is_empty());
-    let runs = service.list_runs(&of_pipeline(&run, branch.as_deref()), RUNS).await?;
-    let recent = service.list_runs(&of_pipeline(&run, None), RECENT).await?;
+    let runs = service.list_runs(&of_pipeline(run, branch.as_deref()), RUNS).await?;
+    let recent = service.list_runs(&of_pipeline(run, None), RECENT).await?;
     let branches: IndexSet<_> = branch.iter().chain(recent.iter().filter_map(|run| run.labels.get(BRANCH))).collect();
     let mut branches: Vec<_> = branches.into_iter().take(BRANCHES_MAX).collect();
     branches.sort_unstable();
     let (newer, older) = runs.split_at(runs.len().div_ceil(2));
     let shown = json!({
-        "run": run,
+        "tab": "history",
         "branch": branch,
         "branches": branches,
         "halves": [(newer.len(), Figures::of(newer)), (older.len(), Figures::of(older))],
@@ -72,7 +74,7 @@ pub(crate) async fn show(
         "columns": columns(&runs),
         "red": if branch.is_some() { red_steps(&service, &runs).await? } else { Vec::new() },
     });
-    Ok(page("trend.html", Some(&caller), &shown))
+    frame.page("trend.html", shown).await
 }
 
 /// The chart's columns, oldest first.

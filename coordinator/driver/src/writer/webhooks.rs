@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use longshore_core::journal::Entry;
 use longshore_core::view::RunOutcome;
-use longshore_documents::repositories::{BranchVerdict, BranchVerdicts, Overviews};
+use longshore_documents::repositories::{BranchVerdicts, Overviews};
 use longshore_documents::webhooks::{DueDelivery, Payload, StoredWebhook, Webhooks, slack};
 use longshore_pipeline::EventName;
 use longshore_storage::store::batch::Batch;
@@ -91,14 +91,11 @@ pub(super) async fn branch_turns(
         if read::<Overviews>(store, documents, &repository).await?.is_none_or(|it| it.default_branch != branch) {
             continue;
         }
-        let key = [&*repository, file, event];
-        let before = read::<BranchVerdicts>(store, documents, key).await?.unwrap_or_default();
-        // The run of an older commit may end later, or be retried.
-        if order_of(run) >= before.order {
-            documents.extend(BranchVerdicts::put(key, &BranchVerdict { order: order_of(run), is_red }, None));
-            let turn = if is_red { WebhookEvent::BranchFailed } else { WebhookEvent::BranchFixed };
-            turns.extend((is_red != before.is_red).then_some((row.seq, turn)));
+        let mut verdict = read::<BranchVerdicts>(store, documents, &repository).await?.unwrap_or_default();
+        if verdict.record(branch, event, file, order_of(run), is_red) {
+            turns.insert(row.seq, if is_red { WebhookEvent::BranchFailed } else { WebhookEvent::BranchFixed });
         }
+        documents.extend(BranchVerdicts::put(&repository, &verdict, None));
     }
     Ok(turns)
 }

@@ -65,6 +65,8 @@ struct Sums<'a> {
     all: Tally,
     groups: IndexMap<Option<String>, Tally>,
     ungrouped: u64,
+    /// Whether any row has the field or the value by which the rows are grouped.
+    has_seen_by: bool,
     first_fields: Option<Vec<String>>,
     slowest: Vec<Record>,
     flaky: Vec<Record>,
@@ -95,6 +97,7 @@ impl<'a> Sums<'a> {
             ks,
             groups: IndexMap::new(),
             ungrouped: 0,
+            has_seen_by: false,
             first_fields: None,
             slowest: Vec::new(),
             flaky: Vec::new(),
@@ -109,14 +112,10 @@ impl<'a> Sums<'a> {
         self.all.add(&record);
         if let Some(by) = self.by {
             self.first_fields.get_or_insert_with(|| record.fields.keys().map(|name| format!("`{name}`")).collect());
-            let written = || record.written(by.strip_prefix("values.")?);
-            let value = record
-                .fields
-                .get(by)
-                .map(text_of)
-                .or_else(written)
-                .filter(|it| it.len() <= GROUP_BYTES_MAX)
-                .map(String::from);
+            let field = record.fields.get(by).map(text_of);
+            let written = by.strip_prefix("values.").and_then(|name| record.written(name));
+            self.has_seen_by |= field.is_some() || written.is_some();
+            let value = field.or(written.filter(|it| it.len() <= GROUP_BYTES_MAX)).map(String::from);
             if self.groups.len() < GROUPS_MAX || self.groups.contains_key(&value) {
                 self.groups.entry(value).or_insert_with(|| Tally::new(&self.ks, self.has_samples)).add(&record);
             } else {
@@ -153,7 +152,7 @@ impl<'a> Sums<'a> {
         let pending = member.rows.total.unwrap_or(0).saturating_sub(scores.counts.total());
         if let (Some(field), Some(known)) = (self.by, self.first_fields)
             && pending == 0
-            && self.groups.keys().all(Option::is_none)
+            && !self.has_seen_by
         {
             return Err(ResultsError::UnknownField { step, field: field.to_owned(), known });
         }

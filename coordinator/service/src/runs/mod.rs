@@ -74,8 +74,14 @@ impl Service {
             _ if caller.repositories.is_some() => return Ok(RunList::default()),
             _ => caller.only().map(str::to_owned),
         };
+        // A search also finds the runs of forks' pull requests, so that their short ids and commits name them.
+        let mut other_tenants = Vec::new();
+        if tenant.is_some() && search.is_some() {
+            let own = self.all_repositories().await?.into_iter().filter(|it| caller.sees_repository(it));
+            other_tenants.extend(own.map(|it| it.fork_tenant()));
+        }
         let labels = label.into_iter().chain(also).collect();
-        let filter = RunFilter { tenant, name, search, state, labels, without: None, sandboxes, before };
+        let filter = RunFilter { tenant, other_tenants, name, search, state, labels, without: None, sandboxes, before };
         let (mut runs, last) = page(limit, |limit| self.list_runs(&filter, limit), Cursor::at).await?;
         runs.retain(|run| caller.sees_run(run));
         let next = last.map(|last| last.run);

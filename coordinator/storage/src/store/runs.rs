@@ -15,6 +15,8 @@ use serde::{Deserialize, Serialize};
 pub struct RunFilter {
     /// Only runs of this tenant.
     pub tenant: Option<String>,
+    /// With `tenant`: the runs of these tenants too.
+    pub other_tenants: Vec<String>,
     /// Only runs with this name.
     pub name: Option<String>,
     /// Only runs whose name, id, branch, tag or commit contains this text, ignoring ASCII case.
@@ -42,12 +44,12 @@ impl RunFilter {
 
     /// Applies the filter in memory, as [`Store::list_runs`](super::Store::list_runs) does in the database.
     pub fn matches(&self, run: &RunSummary) -> bool {
-        let Self { tenant, name, search, state, labels, without, sandboxes, before } = self;
+        let Self { tenant, other_tenants, name, search, state, labels, without, sandboxes, before } = self;
         let has = |part: String| {
             let labels = Self::SEARCHED_LABELS.iter().filter_map(|key| run.labels.get(*key));
             labels.chain([&run.name, &run.run.to_string()]).any(|text| text.to_ascii_lowercase().contains(&part))
         };
-        tenant.as_ref().is_none_or(|tenant| *tenant == run.tenant)
+        tenant.as_ref().is_none_or(|tenant| *tenant == run.tenant || other_tenants.contains(&run.tenant))
             && name.as_ref().is_none_or(|name| *name == run.name)
             && search.as_deref().map(str::to_ascii_lowercase).is_none_or(has)
             && state.is_none_or(|state| state == RunPhase::of(run))

@@ -17,13 +17,17 @@ impl SqlStore {
     /// Lists runs, newest first. If the filter has no name, state or label, this query also works on files of older
     /// formats, which are never migrated.
     pub(super) async fn list_runs(&self, filter: &RunFilter, limit: u32) -> Result<Vec<RunSummary>, StoreError> {
-        let RunFilter { tenant, name, search, state, labels, without, sandboxes, before } = filter;
+        let RunFilter { tenant, other_tenants, name, search, state, labels, without, sandboxes, before } = filter;
         if [tenant, name, search].into_iter().flatten().chain(labels).any(|text| text.contains('\0')) {
             return Ok(Vec::new()); // Postgres rejects text that contains a NUL
         }
         let mut query = QueryBuilder::<Db>::new("SELECT summary FROM runs WHERE TRUE");
         if let Some(tenant) = tenant {
-            query.push(" AND tenant = ").push_bind(tenant.clone());
+            query.push(" AND tenant IN (").push_bind(tenant.clone());
+            for other in other_tenants {
+                query.push(", ").push_bind(other.clone());
+            }
+            query.push(")");
         }
         if let Some(name) = name {
             query.push(" AND name = ").push_bind(name.clone());
