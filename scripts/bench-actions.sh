@@ -14,5 +14,5 @@ set -euo pipefail
 # Otherwise the Engines of bench.sh would be used.
 unset LONGSHORE_TEST_DOCKER_{1,2}
 start_services actions rabbitmq,docker-1 --host-network </dev/null >&2
-export LONGSHORE_TEST_CACHE=$cache PYTHONPATH=$PYTHONPATH:$root/tests/forge:$root/tests/runners
+export PYTHONPATH=$PYTHONPATH:$root/tests/forge:$root/tests/runners
 "$cache/forge/bin/python" tests/bench/actions.py "$1"

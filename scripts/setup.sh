@@ -9,8 +9,8 @@
 #   setup.sh human-eval
 #                    the PyPI package of that name and pandas, for the fleet's rows that run examples/batch
 #   setup.sh bench   what web needs, an image registry, Gitea, perf, a newer Docker Engine, and Python wheels and Django
-#   setup.sh web     what demo needs, Chromium, nginx, cargo-nextest, Maven with Surefire, and the Python packages of
-#                    tests/web
+#   setup.sh web     what demo needs, Chromium, nginx, cargo-nextest, Maven with Surefire, axe-core, and the Python
+#                    packages of tests/web
 #   setup.sh security
 #                    what demo needs, gVisor, the tools that fetch packages, and the Python packages of tests/security
 #   setup.sh init-packages
@@ -27,7 +27,7 @@
 #                    GitHub's runner and the Docker of Debian sid, for the long form of tests/runners. Needs micromamba
 #   setup.sh scores  what demo needs, git, and the Python packages of tests/scores
 #   setup.sh data-libraries
-#                    pandas, pyarrow, datasets and human-eval, for the long form of tests/scores
+#                    pandas, pyarrow, datasets, human-eval and a Jupyter kernel, for the long form of tests/scores
 #   setup.sh hosts   what demo needs, git, openssl, mke2fs, faketime, node, an image registry, and the Python packages of tests/hosts
 #   setup.sh docker  what demo needs, an image registry, a newer Docker Engine, and the Python packages of tests/docker
 #   setup.sh docker-clients
@@ -54,6 +54,7 @@ cargo_deny_version=0.20.2
 cargo_deny_built_version=0.19.0 # of conda-forge
 nextest_version=0.9.132
 cargo_deb_version=3.8.0
+axe_version=4.14.1
 biome_version=2.6.11
 ruff_version=0.17.8
 moto_version=5.2.5
@@ -109,8 +110,8 @@ END
     if [[ $1 =~ ^(chaos|bench|sandboxes|docker)$ ]]; then echo 'have pgrep          | procps'; fi
     if [[ $1 =~ ^(security|hosts)$ ]]; then echo 'have mke2fs         | e2fsprogs'; fi
     if [[ $1 =~ ^(test|security|sandboxes)$ ]]; then echo 'have runsc          | runsc'; fi
-    if [[ $1 =~ ^(bench|security|forge)$ ]]; then echo 'have npm            | npm'; fi
-    if [[ $1 =~ ^(chaos|bench|security|sandboxes|scores)$ ]]; then cat <<'END'
+    if [[ $1 =~ ^(bench|web|security|forge)$ ]]; then echo 'have npm            | npm'; fi
+    if [[ $1 =~ ^(chaos|bench|web|security|sandboxes|scores)$ ]]; then cat <<'END'
 have sudo           | sudo
 ls /usr/share/python-wheels/pip-* | python3-venv
 END
@@ -349,6 +350,15 @@ download_github() {
     mv "$dir.new" "$dir"
 }
 
+# tests/python/pictures.py checks each pictured page with it.
+install_axe() (
+    take_turn axe
+    dir=$cache/axe
+    if grep -qs "\"version\": \"$axe_version\"" "$dir/node_modules/axe-core/package.json"; then return; fi
+    say "installing axe-core $axe_version from npm into $dir"
+    npm install --silent --no-audit --no-fund --prefix "$dir" "axe-core@$axe_version"
+)
+
 # Maven fetches a part of Surefire only when it runs tests.
 download_surefire() {
     local dir=$cache/surefire project=$root/tests/web/reports/surefire
@@ -526,6 +536,7 @@ case ${1:-} in
         if [[ $1 =~ ^(security|forge|scores|hosts|docker|charts|dashboards)$ ]]; then install_python_packages "$1"; fi
         if [[ $1 =~ ^(bench|forge)$ ]]; then install_gitea; fi
         if [ "$1" = forge ]; then download_github; fi
+        if [[ $1 =~ ^(web|forge)$ ]]; then install_axe; fi
         if [ "$1" = security ]; then install_human_eval; fi
         if [ "$1" = sandboxes ]; then install_python_packages sandboxes; install_python_packages sandboxes oldest; fi
         if [ "$1" = compose ]; then install_docker_plugins; fi

@@ -23,7 +23,7 @@ fi
 shift
 ip link set lo up
 [ "${1:-}" = short ] || PATH=$cache/docker-sid:$PATH
-export GITHUB_PUBLISHED=$cache/github LONGSHORE_TEST_CACHE=$cache
+export GITHUB_PUBLISHED=$cache/github
 start_services runners rabbitmq,docker-1,docker-2 --host-network
 PYTHONPATH+=:$root/tests/forge
 pytest_of forge tests/runners "$@" --tb short

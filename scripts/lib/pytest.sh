@@ -28,7 +28,7 @@ start_services() {
     at_exit stop_services
 
     LONGSHORE_BINARY=$(test_binary)
-    export LONGSHORE_BINARY PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=$root/tests/python
+    export LONGSHORE_BINARY LONGSHORE_TEST_CACHE=$cache PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=$root/tests/python
     "$root/scripts/services.sh" up "$services" --only "$names" --while $$ "${@:3}"
     load_env "$services/env"
     for engine in ${LONGSHORE_TEST_DOCKER_1:-} ${LONGSHORE_TEST_DOCKER_2:-}; do

@@ -56,7 +56,7 @@ def on_both(fleet, task_image):
             fleet.worker(ADMIN, "--docker", engine, "--host-memory", f"{COUNT // 2}GiB")
         assert run([fleet.binary, "docker", "--ignore-cap", "SYS_ADMIN", "--"], fleet.kill_coordinator, how) == expected
         assert fleet.json("sandbox", "ls") == []
-        steps = [fleet.json("show", it["run"])[0]["steps"][0] for it in fleet.json("ls", "--limit", COUNT)]
+        steps = [fleet.json("show", it["run"])[0]["steps"][0] for it in fleet.sandbox_runs("--limit", COUNT)]
         assert len({attempt.get("worker") for step in steps for attempt in step["attempts"]} - {None}) == 2
         return expected
 

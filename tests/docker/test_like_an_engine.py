@@ -87,7 +87,10 @@ def test_a_create_waits_for_room_and_a_stopped_container_makes_room(fleet):
     first = client.containers.run(BUSYBOX, "sh -c 'echo ran >>/log; exec sleep 600'", detach=True)
     with ThreadPoolExecutor() as pool:
         second = pool.submit(client.containers.run, BUSYBOX, "echo second", remove=True)
-        until("the request was repeated", lambda: wait([second], timeout=2).done or len(fleet.json("ls")) > 2)
+        until(
+            "the request was repeated",
+            lambda: wait([second], timeout=2).done or len(fleet.json("ls") + fleet.sandbox_runs()) > 2,
+        )
         assert not second.done()
         first.stop()
         assert second.result(TIMEOUT_S) == b"second\n"
@@ -124,7 +127,7 @@ def test_a_command_outlasts_restarts_and_a_lost_container_gives_no_exit_code(fle
     command = client.api.exec_create(box.id, "sh -c 'echo up; sleep 600'")
     output = client.api.exec_start(command, stream=True)
     next(output)
-    execution = fleet.json("show", "last")[0]["steps"][0]["execution"].replace("-", "")
+    execution = fleet.last_sandbox()["steps"][0]["execution"].replace("-", "")
     docker("kill", docker("ps", "--quiet", "--filter", f"name={execution}"))
     list(output)
     for call in (lambda: client.api.exec_inspect(command), box.wait, box.reload, lambda: box.exec_run("true")):

@@ -102,5 +102,5 @@ def test_every_service_sees_what_it_sees_under_compose(user):
     box = user.ok("sandbox", "create", "--compose", project / "compose.yaml", "--network", "none").strip()
     seen = {name: user.ok("sandbox", "exec", f"{box}-{name}", "--", "sh", "-c", LOOK) for name in services}
     user.ok("sandbox", "rm", box)
-    user.call("watch", "last")
+    user.call("watch", user.last_sandbox()["run"])
     assert "\n".join(seen.values()) == "\n".join(expected.values())

@@ -7,10 +7,10 @@ import requests
 
 
 class Relay(ThreadingHTTPServer):
-    def __init__(self, targets):
-        """`targets` gives the addresses that get the next delivery."""
+    def __init__(self, targets, status=502):
+        """`targets` gives the addresses that get the next delivery. `status` is the answer if none of them does."""
         super().__init__(("127.0.0.1", 0), Handler)
-        self.targets, self.seen, self.open = targets, [], threading.Event()
+        self.targets, self.status, self.seen, self.open = targets, status, [], threading.Event()
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.open.set()
         threading.Thread(target=self.serve_forever, daemon=True).start()
@@ -26,7 +26,7 @@ class Handler(BaseHTTPRequestHandler):
         headers = {name: value for name, value in self.headers.items() if name.startswith(("X-", "Content-Type"))}
         self.server.seen.append((headers, body))
         self.server.open.wait()
-        status = 502
+        status = self.server.status
         for target in self.server.targets():
             try:
                 status = requests.post(target + self.path, headers=headers, data=body, timeout=30).status_code

@@ -47,9 +47,8 @@ def test_people_see_and_retry_what_their_rights_allow(gitea, fleet, app, sign_in
     foreign = fleet.run({"run": "true"}).id
 
     page = sign_in(reader, path)
-    expect(page.get_by_text("<i>Break</i> it")).to_be_visible()
+    expect(page.get_by_role("heading", name="<i>Break</i> it failed")).to_be_visible()
     expect(page.get_by_role("button", name="Retry")).to_have_count(0)
-    page.get_by_role("link", name="s", exact=True).first.click()
     expect(page.get_by_text("it broke", exact=True)).to_be_visible()
     for method, where, status in [
         ("POST", f"{path}/retry", 403),
@@ -62,7 +61,7 @@ def test_people_see_and_retry_what_their_rights_allow(gitea, fleet, app, sign_in
         assert status_of(page, method, where) == status, where
 
     page = sign_in(writer, path)
-    page.get_by_role("button", name="Retry").click()
+    page.get_by_role("button", name="Retry what did not pass").click()
     until("it has run again", lambda: len(private.history(commit, "ci (push)")) == 4)
     assert any((it["who"], it["action"]) == (writer, "retry") for it in fleet.json("audit"))
     for method, where in [("POST", "/v1/pipelines"), ("POST", f"/v1{path}/steps/s/debug"), ("GET", "/v1/secrets")]:
@@ -102,7 +101,7 @@ def test_a_maintainer_approves_and_starts_on_the_page(gitea, fleet, app, sign_in
     page.get_by_label("where it goes").select_option("live")
     page.get_by_role("button", name="Start").click()
     page.get_by_role("link", name="deploy.yaml").click()
-    expect(page.get_by_role("heading", name="deploy passed")).to_be_visible()
+    expect(page.get_by_role("heading", name="Add the pipelines passed")).to_be_visible()
     assert fleet.log(page.url.split("/")[-1]) == ["deployed to live false"]
 
     page.goto(app.status(commit, "ci (pull_request)", pending=True)["target_url"])
@@ -119,7 +118,7 @@ def test_a_public_repository_is_open_to_read_while_it_is_public(fleet, app, new_
     expect(page.get_by_role("heading", name="Sign in")).to_be_visible()
     fleet.connect(app, "--public", "--poll", "1s")
     page.goto(link)
-    expect(page.get_by_text("for all")).to_be_visible()
+    expect(page.get_by_text("for all", exact=True)).to_be_visible()
     page.get_by_role("link", name=app.name).click()
     expect(page.get_by_role("img", name="badge")).to_have_js_property("naturalWidth", 124)
     path = link.removeprefix(fleet.url)

@@ -48,7 +48,7 @@ def test_a_run_knows_what_fails_on_the_default_branch_and_a_repository_what_is_f
     ]
     assert "app logs_in  in test, already fails on the default branch" in fleet.ok("show", run)
     page = new_page()
-    page.goto(f"/runs/{run}")
+    page.goto(f"/runs/{run}/tests")
     expect(page.locator(".cases li")).to_contain_text(["uploads new", "logs_in already fails on the default branch"])
     picture(page, "tests")
     page.goto(f"/runs/{on_main}")

@@ -37,7 +37,7 @@ def test_a_first_time_author_waits_for_an_approval_of_one_commit(fleet, app, for
     assert fleet.log(app.status(second, CONTEXT)) == ["second"]
     [run] = fleet.runs(app.view)
     assert (run["tenant"].split("/")[0], run["labels"]["branch"]) == ("forks", f"{fork.owner}:fix")
-    assert run["run"] in fleet.ok("show", run["run"], token=reader)
+    assert run["run"] in fleet.ok("show", run["run"][-8:], token=reader)
     third = fork.push({"n": "third"}, to="fix")
     fleet.event(app.view, third, "waiting")
 

@@ -125,6 +125,14 @@ class Longshore:
         view = self.call("--output", "json", "show", "last", token=token)[1]
         return Ended(text, json.loads(view))
 
+    def sandbox_runs(self, *flags):
+        """The runs that host sandboxes, newest first."""
+        return self.json("ls", "--sandboxes", *flags, token=ADMIN)
+
+    def last_sandbox(self):
+        """The newest sandbox's run, with its steps."""
+        return self.json("show", self.sandbox_runs()[0]["run"], token=ADMIN)[0]
+
     def start(self, ready, *args, token):
         """Starts a process and waits for a line that contains `ready`. Returns that line and the process."""
         log = self.home / f"{len(self.processes)}.log"

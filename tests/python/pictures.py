@@ -1,14 +1,26 @@
-"""Screenshots of the web UI, for the suites that use a browser."""
+"""Checks and screenshots of the web UI, for the suites that use a browser."""
 
 import os
+from pathlib import Path
+
+AXE = Path(os.environ["LONGSHORE_TEST_CACHE"]) / "axe/node_modules/axe-core/axe.min.js"
+SERIOUS_FAULTS = """async () => (await axe.run({resultTypes: ["violations"]})).violations
+  .filter((it) => ["serious", "critical"].includes(it.impact))
+  .map((it) => [it.id, it.nodes[0].html, it.nodes[0].failureSummary])"""
+LOOKS = [("phone-dark", "dark", 390), ("phone", "light", 390), ("dark", "dark", 1200), ("light", "light", 1200)]
 
 
-def picture(page, name: str) -> None:
-    """Checks that the page fits a phone's screen. With SCREENSHOTS=DIR, also saves light, dark and phone
-    screenshots."""
-    for look, scheme, width in [("phone", "light", 390), ("dark", "dark", 1200), ("light", "light", 1200)]:
+def picture(page, name: str, is_whole: bool = True) -> None:
+    """Checks that the page fits a phone's screen, and that axe-core finds no serious fault in it. With SCREENSHOTS=DIR,
+    also saves a screenshot of the whole page or of its first screen, in each theme and width."""
+    directory = os.environ.get("SCREENSHOTS")
+    page.evaluate(AXE.read_text())
+    # Without screenshots, two looks cover both themes and both widths.
+    for look, scheme, width in LOOKS if directory else LOOKS[::3]:
         page.emulate_media(color_scheme=scheme)
         page.set_viewport_size({"width": width, "height": 800})
-        if directory := os.environ.get("SCREENSHOTS"):
-            page.screenshot(path=f"{directory}/{name}-{look}.png", full_page=True)
+        faults = page.evaluate(SERIOUS_FAULTS)
+        assert not faults, (look, faults)
+        if directory:
+            page.screenshot(path=f"{directory}/{name}-{look}.png", full_page=is_whole)
         assert page.evaluate("() => document.documentElement.scrollWidth") <= width

@@ -73,11 +73,11 @@ class Fleet(Longshore):
 
     def last_container(self):
         """Part of the newest sandbox's container name."""
-        return self.json("show", "last", token=ADMIN)[0]["steps"][0]["execution"].replace("-", "")
+        return self.last_sandbox()["steps"][0]["execution"].replace("-", "")
 
     def hosts_of_sandboxes(self):
         """How many different workers have run the most recent sandboxes."""
-        runs = [run["run"] for run in self.json("ls", token=ADMIN) if run["name"] == "sandbox"]
+        runs = [run["run"] for run in self.sandbox_runs() if run["name"] == "sandbox"]
         steps = [self.json("show", run, token=ADMIN)[0]["steps"][0] for run in runs]
         return len({step["attempts"][-1]["worker"] for step in steps})
 

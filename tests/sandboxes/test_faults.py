@@ -74,7 +74,7 @@ def test_a_command_outlives_the_coordinator(new_fleet):
 
 def test_a_new_leader_ends_the_spares_of_the_old_one(new_fleet):
     def outcomes():
-        return sorted(run.get("outcome") or "open" for run in fleet.json("ls", token=ADMIN))
+        return sorted(run.get("outcome") or "open" for run in fleet.sandbox_runs())
 
     fleet = new_fleet(spares=1).start_worker()
     boxes = [Sandbox.create(), Sandbox.create()]
@@ -104,5 +104,5 @@ def test_a_sandbox_whose_container_is_lost_blames_the_fleet_and_is_not_made_agai
     for call in [command.wait, lambda: box.commands.run("true")]:
         with pytest.raises(SandboxException, match="the fleet's fault"):
             call()
-    [step] = fleet.json("show", "last", token=ADMIN)[0]["steps"]
+    [step] = fleet.last_sandbox()["steps"]
     assert (len(step["attempts"]), step["outcome"]["kind"]) == (1, "infra")

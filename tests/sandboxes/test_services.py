@@ -128,7 +128,8 @@ def test_a_service_has_the_network_of_its_sandbox_unless_the_file_forbids_it(new
     sh(fleet, f"{box}-online", f"{fetch}; ! wget other.test")
     sh(fleet, f"{box}-offline", f"! {fetch}")
     Sandbox.kill(box)
-    observed = fleet.ended(fleet.call("watch", "last", token=ADMIN), ADMIN).observed("sandbox")
+    fleet.call("watch", fleet.last_sandbox()["run"], token=ADMIN)
+    observed = fleet.last_sandbox()["steps"][0]["attempts"][-1]["observed"]
     assert observed["refused"] == ["other.test:53"]
 
 

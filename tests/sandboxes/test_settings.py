@@ -12,7 +12,7 @@ import pytest
 import requests
 from conftest import BASE, api, build, containers, docker, inside, out
 from e2b import CommandExitException, RateLimitException, Sandbox, SandboxException, Template
-from harness import ADMIN, TIMEOUT_S, until
+from harness import TIMEOUT_S, until
 
 ALLOCATE = "python -c 'b\"x\" * (200 << 20)'"
 
@@ -23,7 +23,7 @@ def serve(box, port, address):
 
 
 def open_sandbox_runs(fleet):
-    return [run for run in fleet.json("ls", token=ADMIN) if run["name"] == "sandbox" and not run.get("outcome")]
+    return [run for run in fleet.sandbox_runs() if run["name"] == "sandbox" and not run.get("outcome")]
 
 
 @pytest.mark.short

@@ -51,7 +51,7 @@ def test_a_trial_waits_on_a_full_fleet_for_longer_than_a_request_may_take(new_fl
     occupant = Sandbox.create(timeout=900)
 
     def requests_for_a_sandbox():
-        return sum(run["name"] == "sandbox" for run in fleet.json("ls", token=ADMIN)) - 1
+        return sum(run["name"] == "sandbox" for run in fleet.sandbox_runs()) - 1
 
     with ThreadPoolExecutor() as pool:
         trial = pool.submit(rewards, tmp_path, task_with(tmp_path), environment="e2b")

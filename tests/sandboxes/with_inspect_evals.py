@@ -143,5 +143,5 @@ async def test_most_evaluations_are_accepted_whole(new_fleet, tmp_path_factory, 
             report += [f"    {need}" for need in needs]
     with capsys.disabled():
         print("", *report, f"{whole} of {len(names)} evaluations with a sandbox are accepted whole", sep="\n")
-    assert len(fleet.json("ls", token=ADMIN)) == 1
+    assert fleet.sandbox_runs() == []
     assert len(names) == 41 and whole >= 32

@@ -139,7 +139,7 @@ async def test_a_create_and_a_command_wait_for_a_restarted_coordinator(new_fleet
     monkeypatch.setenv("LONGSHORE_TOKEN", ADMIN)
     project = Project.of({"services": {"a": {"image": BASE, "command": "sleep 999"}}}, tmp_path, {})
     creating = asyncio.create_task(Sandbox.create(SandboxSpec(project, Network()), Uploads()))
-    await asyncio.to_thread(until, "the request waits for a worker", lambda: fleet.json("ls", token=ADMIN))
+    await asyncio.to_thread(until, "the request waits for a worker", fleet.sandbox_runs)
     fleet.leader.kill()
     fleet.leader.wait()
     await asyncio.to_thread(fleet.start_coordinator)

@@ -58,7 +58,8 @@ def test_no_route_shows_or_changes_anothers_run(fleet, record_property):
     """A tenant has only its own runs | every route of the OpenAPI document that names a run, and the pages"""
     paths = fleet.api("GET", "/openapi.json", "").json()["paths"]
     routes = [(method, path) for path in paths if "{run}" in path for method in paths[path] if method != "parameters"]
-    routes += [("get", "/runs/{run}" + below) for below in ["", "/history", "/steps/{step}", "/steps/{step}/files"]]
+    pages = ["", "/history", "/failures", "/tests", "/graph", "/timeline", "/outputs", "/steps/{step}"]
+    routes += [("get", "/runs/{run}" + below) for below in [*pages, "/steps/{step}/files"]]
     routes += [("post", "/runs/{run}/" + below) for below in ["cancel", "steps/{step}/approve", "steps/{step}/retry"]]
     for method, path in routes:
         path = path.format(run=fleet.of_red.id, step="s")
@@ -66,6 +67,7 @@ def test_no_route_shows_or_changes_anothers_run(fleet, record_property):
         answer = fleet.api(method, path, fleet.blue, params=query, json={} if method == "post" else None)
         assert answer.status_code == 404, (method, path, answer.text)
         assert fleet.api(method, path + "?tenant=red", fleet.blue).status_code == 403
+    assert fleet.api("GET", f"/runs/{fleet.of_red.id[-8:]}", fleet.blue).status_code == 404
     for path in ["/v1/runs", "/v1/snapshots", "/v1/secrets", "/", "/workers"]:
         text = fleet.api("GET", path, fleet.blue).text
         assert fleet.of_red.id not in text and "KEY" not in text

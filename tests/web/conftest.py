@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 import requests
+from harness import host_image
 from playwright.sync_api import expect, sync_playwright
 
 os.environ["no_proxy"] = "127.0.0.1"
@@ -96,6 +97,11 @@ def docker(*args: str) -> list[str]:
     return subprocess.run(command, capture_output=True, text=True, check=True).stdout.split()
 
 
+def tab(page, name):
+    """Opens a tab of the run that the page shows."""
+    page.get_by_label("Views of the run").get_by_role("link", name=name).click()
+
+
 def until(condition):
     """Polls until the condition holds. Use it when there is no event to wait for."""
     deadline = time.monotonic() + TIMEOUT_S
@@ -121,8 +127,12 @@ def browser():
 
 @pytest.fixture
 def page(browser, up):
-    """A browser page that is signed in as the admin. A JavaScript error, a Content Security Policy violation or a
-    request to another site fails the test."""
+    yield from signed_in(browser, up)
+
+
+def signed_in(browser, up):
+    """Yields a browser page that is signed in as the admin. A JavaScript error, a Content Security Policy violation
+    or a request to another site fails the test."""
     context, problems = browser.new_context(base_url=up.url, viewport={"width": 1200, "height": 800}), []
     page = context.new_page()
     page.set_default_timeout(TIMEOUT_S * 1000)
@@ -136,3 +146,18 @@ def page(browser, up):
     yield page
     context.close()
     assert problems == []
+
+
+@pytest.fixture(scope="session")
+def with_pytest(tmp_path_factory):
+    """An image with Python and a copy of the pytest that runs these tests."""
+    context = tmp_path_factory.mktemp("image")
+    installed = Path(pytest.__file__).parents[1]
+    for pattern in ["pytest", "_pytest", "pytest-*.dist-info", "pluggy*", "iniconfig", "packaging", "pygments"]:
+        for package in installed.glob(pattern):
+            shutil.copytree(package, context / "packages" / package.name)
+    shutil.copy(installed / "py.py", context / "packages")
+    lines = [f"FROM {host_image('python')}", "COPY packages /packages", "ENV PYTHONPATH=/packages"]
+    (context / "Dockerfile").write_text("\n".join(lines))
+    docker("build", "--quiet", "--tag", "longshore-test/pytest", str(context))
+    return "longshore-test/pytest"

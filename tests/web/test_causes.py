@@ -5,7 +5,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from conftest import BUSYBOX, pipeline
+from conftest import BUSYBOX, pipeline, tab
 from pictures import picture
 from playwright.sync_api import expect
 
@@ -33,11 +33,14 @@ def test_the_first_screen_has_the_cause(up, page, tool):
     run = up.submit(tool, [failing(tool)])
     up.settled(run)
     page.goto(f"/runs/{run}")
-    cause = page.locator(".failure mark")
-    expect(cause).to_contain_text(CAUSES[tool])
-    expect(cause).to_be_in_viewport(ratio=1)
+    for cause in [page.get_by_label("Cause"), page.locator(".row.error")]:
+        expect(cause).to_contain_text(CAUSES[tool])
+        expect(cause).to_be_in_viewport(ratio=1)
+    tab(page, "Failures")
+    expect(page.locator(".failure mark")).to_contain_text(CAUSES[tool])
     expect(page.locator(".failure .lines")).to_contain_text("cleaning up 5000")
-    picture(page, f"cause-{tool}")
+    if tool == "rustc":
+        picture(page, "cause-rustc")
     shown = up.cli("show", run)
     assert 0 < shown.index(CAUSES[tool]) < shown.index("more\n") < shown.index("cleaning up 4991")
     line = up.api("GET", f"/v1/runs/{run}/steps/build/log/excerpt").json()["cause"]
@@ -55,7 +58,7 @@ def test_the_end_of_a_run_repeats_the_cause(up, tmp_path):
 def test_steps_with_one_cause_are_one_card(up, page):
     run = up.submit("three", [failing("go", "lint"), failing("go", "test"), failing("tsc", "web")])
     up.settled(run)
-    page.goto(f"/runs/{run}")
+    page.goto(f"/runs/{run}/failures")
     expect(page.locator(".failure h2")).to_have_text(["2 steps failed exit code 2", "web failed exit code 2"])
     expect(page.locator(".failure .named a")).to_have_text(["lint", "test"])
 
@@ -71,12 +74,12 @@ def test_a_steps_page_says_what_it_runs_and_cancels_it(up, page):
     run = up.submit("defined", [{"name": "first", "run": "true", "network": "internet", "pool": "nobody"}, child])
     page.goto(f"/runs/{run}/steps/it's")
     card = page.locator("#definition")
-    for text in ["echo 'a b'", f"first, on {BUSYBOX}", "A=<b>", "1.1 GB of memory", "KEY", "a.example"]:
+    for text in ["echo 'a b'", f"first, on {BUSYBOX}", "A=<b>", "1 GiB of memory", "KEY", "a.example"]:
         expect(card).to_contain_text(text)
-    expect(card.locator(".whole")).to_have_text(f"longshore debug {run} 'it'\\''s'")
+    expect(card.locator(".whole")).to_have_text(f"longshore debug {run[-8:]} 'it'\\''s'")
     picture(page, "definition")
     page.get_by_role("button", name="Cancel this step").click()
-    expect(page.locator("h1")).to_contain_text("cancelled")
+    expect(page.locator(".subject")).to_contain_text("cancelled")
     assert up.api("GET", f"/v1/runs/{run}/steps/first").json()["outcome"] is None
     assert up.api("GET", f"/v1/runs/{run}/steps/it's/definition").json()["image"] == BUSYBOX
     read = up.api("GET", f"/v1/runs/{run}/steps/it's/definition", up.new_token("read")).json()
@@ -108,5 +111,5 @@ def test_a_word_that_all_steps_print_does_not_make_them_equal(up, page):
     script = "echo 'error: optional'; echo going on; seq 30; echo lacks ${{ matrix.n }}; false"
     run = up.submit("two", [{"name": "t", "matrix": {"n": [1, 2]}, "run": script, "keep_going": True}])
     up.settled(run)
-    page.goto(f"/runs/{run}")
+    page.goto(f"/runs/{run}/failures")
     expect(page.locator(".failure .lines")).to_contain_text(["lacks 1", "lacks 2"])

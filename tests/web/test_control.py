@@ -70,10 +70,10 @@ def test_an_allowed_failure_passes_its_run_and_is_retried_only_by_name(up, page)
     run = up.submit("tolerant", steps)
     assert up.settled(run)["outcome"] == "passed"
     assert up.cli("logs", run, "next") == "half\n"
-    assert "failed{1}, allowed" in up.cli("show", run)
+    assert "exit code 1, allowed" in up.cli("show", run)
     assert "nothing to retry" in up.cli("retry", run, code=2)
     page.goto(f"/runs/{run}")
-    expect(page.locator(".failure h2")).to_contain_text("failed, allowed")
+    expect(page.get_by_label("Steps").get_by_role("link").first).to_contain_text("failed, allowed")
     picture(page, "allowed")
     up.cli("retry", run, "nightly", "--watch")
     assert "allowed" not in up.cli("show", run)
@@ -101,7 +101,7 @@ def test_a_passed_run_is_repeated_as_a_new_one(up, page, tmp_path):
     (tmp_path / "file").write_text("changed")
     page.goto(f"/runs/{run}")
     press(page, "Repeat as a new run")
-    expect(page.locator(".timeline")).to_contain_text("cached")
+    expect(page.get_by_label("Steps")).to_contain_text("cached")
     assert run not in page.url
     result = json.loads(up.cli("repeat", run, "--no-cache", "--watch", "--output", "json").splitlines()[-1])
     assert (result["labels"], result["steps"][0]["cached"]) == ({"branch": "next"}, False)

@@ -52,10 +52,9 @@ def test_the_page_and_the_api_of_up_show_a_run_of_run_and_do_not_change_it(here,
     page = browser.new_page(base_url=here.url)
     page.goto("/")
     page.locator(f'a[href$="/runs/{run}"]').first.click()
-    expect(page.locator("#head")).to_contain_text(f"longshore retry {run}")
-    expect(page.locator("#head button")).to_have_count(0)
+    expect(page.locator("#run")).to_contain_text(f"longshore retry {run[-8:]}")
+    expect(page.locator(":is(#run, #head) button")).to_have_count(0)
     picture(page, "run-of-run")
-    page.locator(".failure h2 a").click()
     expect(page.locator('.row[data-line="1"]')).to_contain_text("last words")
     page.close()
 

@@ -3,7 +3,7 @@
 import re
 
 import pytest
-from conftest import BUSYBOX, pipeline
+from conftest import BUSYBOX, pipeline, tab
 from pictures import picture
 from playwright.sync_api import expect
 
@@ -35,6 +35,7 @@ def test_a_typed_pipeline_is_checked_and_watched_until_it_passes(page):
     )
     page.get_by_role("button", name="Submit").click()
     expect(page.locator("h1")).to_have_text("typed passed")
+    tab(page, "Graph")
     expect(page.locator(".graph a.is-passed")).to_have_count(2)
 
 
@@ -55,38 +56,39 @@ def test_a_failure_comes_first_opens_at_its_error_and_is_retried(page, up):
     run = up.submit("zlib", steps, "--label", "branch=main")
     page.goto(f"/runs/{run}")
     expect(page.locator("h1")).to_have_text("zlib failed")
+    tab(page, "Failures")
     expect(page.locator(".failure .lines")).to_contain_text(MARKUP)
+    tab(page, "Graph")
     expect(page.locator(".grid .cell.is-passed")).to_have_count(15)
+    picture(page, "graph")
+    tab(page, "Outputs")
     expect(page.locator(".markdown").get_by_role("cell", name="12")).to_have_css("text-align", "right")
     with page.expect_download() as download:
         page.get_by_role("link", name="fetch.tar").click()
     assert b"zlib.tar" in download.value.path().read_bytes()
-    picture(page, "run")
 
-    page.locator(".failure").get_by_role("link", name="build").click()
+    tab(page, "Steps")
     error = page.locator(".row.error.stderr")
     expect(error).to_be_in_viewport()
     expect(error.locator(".bold")).to_have_text("error:")
     expect(row(page, 2)).to_have_count(0)
-    picture(page, "step")
     page.get_by_role("button", name="Configure").click()
     expect(row(page, 2)).to_be_visible()
     page.get_by_label("Times").check()
     expect(row(page, 2).locator("time")).to_be_visible()
 
-    page.get_by_role("link", name="zlib", exact=True).click()
-    page.get_by_role("button", name="Retry").click()
+    page.get_by_role("button", name="Retry what did not pass").click()
     expect(page.locator("h1")).to_have_text("zlib passed")
+    tab(page, "Timeline")
     expect(page.locator(".timeline tr", has_text="build")).to_contain_text("flaky")
     assert [len(step["attempts"]) for step in up.settled(run)["steps"] if step["step"] in {"fetch", "build"}] == [1, 2]
 
     page.goto(f"/runs/{up.submit('zlib', steps[:1])}/steps/fetch")
-    expect(page.locator("h1")).to_contain_text("cached")
-    expect(page.locator("section", has_text="History").locator("tbody tr")).to_have_count(2)
+    expect(page.locator(".subject")).to_contain_text("cached")
+    expect(page.locator("#details section", has_text="History").locator("tbody tr")).to_have_count(2)
     page.goto("/")
     expect(page.locator(".pipelines")).to_contain_text("100% of 2 passed")
-    picture(page, "runs")
-    page.get_by_role("link", name="branch=main").click()
+    page.get_by_role("link", name="main", exact=True).first.click()
     expect(page.locator("tbody tr")).to_have_count(1)
 
 
@@ -108,7 +110,7 @@ def test_a_summary_is_masked_made_safe_and_never_changes_an_outcome(page, up):
     assert (ends["large"], ends["child"], ends["slow"]) == ("passed", "passed", "timed_out")
     assert "the summary is left out: it has more than" in up.cli("logs", run, "large")
     up.cli("gc")
-    page.goto(f"/runs/{run}")
+    page.goto(f"/runs/{run}/outputs")
     expect(page.locator(".markdown")).to_have_text(
         [re.compile(rf"^\*\*\* and {re.escape(MARKUP)}"), "from a script", "so far"]
     )
@@ -132,7 +134,7 @@ def test_a_live_log_is_followed_and_its_run_cancelled_on_a_drained_worker(page, 
     expect(page.locator("h2")).to_contain_text("draining")
     picture(page, "workers")
     page.goto(f"/runs/{run}")
-    page.get_by_role("button", name="Cancel").click()
+    page.get_by_role("button", name="Cancel", exact=True).click()
     expect(page.locator("h1")).to_have_text("live cancelled")
 
     page.goto(f"/runs/{up.submit('late', [{'name': 'a', 'run': 'true'}])}/steps/a")

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 import requests
-from conftest import ADMIN, BUSYBOX, TIMEOUT_S, Longshore, pipeline
+from conftest import ADMIN, BUSYBOX, TIMEOUT_S, Longshore, pipeline, tab
 from nginx import certificate, nginx
 from playwright.sync_api import expect
 
@@ -123,10 +123,10 @@ def test_the_page_works_below_the_prefix_and_lines_are_not_held_back(fleet, brow
     steps = [parent, {"name": "b", "from": "..", "run": "true"}]
     page.get_by_label("Pipeline").fill(pipeline("below", steps))
     page.get_by_role("button", name="Submit").click()
+    tab(page, "Graph")
     page.locator(".graph a").first.click()
     expect(page.locator('.row[data-line="1"]')).to_contain_text("while it runs")
-    page.get_by_role("link", name="below").click()
-    page.get_by_role("button", name="Cancel").click()
+    page.get_by_role("button", name="Cancel", exact=True).click()
     expect(page.locator("h1")).to_contain_text("cancelled")
     page.get_by_role("link", name="Runs").click()
     page.get_by_role("button", name="Sign out").click()

@@ -9,7 +9,6 @@ import sys
 from pathlib import Path
 
 import pytest
-from pictures import picture
 from playwright.sync_api import expect
 
 REPORTS = Path(__file__).parent / "reports"
@@ -133,27 +132,25 @@ def test_a_failed_step_has_the_counts_and_messages_of_its_runner(up, page, tmp_p
     counts = {state: states.count(state) for state in ["failed", "flaky", "passed", "skipped"]}
     assert up.api("GET", f"/v1/runs/{run}/tests").json()["counts"] == counts
 
-    page.goto(f"/runs/{run}")
+    page.goto(f"/runs/{run}/tests")
     expect(page.locator(".tests h2 .status")).to_have_text([f"{n} {state}" for state, n in counts.items() if n])
     shown = up.cli("show", run)
     for name, (state, words) in expected.items():
         is_named = state in ("failed", "flaky")
         assert (name in shown) == is_named
         if is_named:
-            expect(page.locator(".cases li", has_text=name).locator(".value")).to_contain_text(words)
-    picture(page, f"tests-{runner}")
+            expect(page.locator(".cases li", has_text=name).locator("summary code")).to_contain_text(words)
 
 
-def test_a_run_shows_the_first_failures_and_their_step_more(up, page):
+@pytest.mark.short
+def test_a_page_shows_the_first_failures_and_counts_the_others(up, page):
     cases = """seq 60 | sed 's|.*|<testcase name="t&"><failure/></testcase>|'"""
     run = up.submit("many failures", [reporting(f"(echo '<testsuite>'; {cases}; echo '</testsuite>') >/a.xml")])
     up.settled(run)
-    page.goto(f"/runs/{run}")
-    expect(page.locator(".cases li")).to_have_count(20)
-    expect(page.locator(".tests")).to_contain_text("40 more failed")
-    page.locator(".cases li a").first.click()
-    expect(page.locator(".cases li")).to_have_count(50)
-    expect(page.locator(".tests")).to_contain_text("10 more failed")
+    for view in ["tests", "steps/test"]:
+        page.goto(f"/runs/{run}/{view}")
+        expect(page.locator(".tests .cases li")).to_have_count(50)
+        expect(page.locator(".tests")).to_contain_text("10 more failed")
 
 
 def test_a_bad_report_is_named_and_changes_no_outcome(up):

@@ -9,7 +9,7 @@ import re
 import xml.etree.ElementTree as ET
 
 import pytest
-from conftest import pipeline
+from conftest import pipeline, tab
 from pictures import picture
 from playwright.sync_api import expect
 
@@ -122,7 +122,7 @@ def test_models_and_tasks_are_a_grid_and_each_model_a_table(page, runs):
     page.goto(f"/runs/{run}/matrices/solve?cursor=4")
     expect(page.get_by_role("rowheader").first).to_have_text("Task/4")
     page.get_by_role("link", name="Task/5 model=medium: failed").press("Enter")
-    expect(page.locator("h1")).to_contain_text("solve[model=medium] / Task/5 failed")
+    expect(page.locator(".subject")).to_contain_text("solve[model=medium] / Task/5 failed")
     expect(page.locator(".row.stderr")).to_contain_text("NameError")
 
     page.goto(f"/runs/{run}/steps/solve[model=small]")
@@ -180,7 +180,7 @@ printf '%s\001\n' "$TEXT"; [ $LONGSHORE_REPEAT -le $PASSES ]
     page.keyboard.press("Enter")
     expect(page.locator(".results .key")).to_have_count(3)
     page.locator(".results .key a").last.click()
-    expect(page.locator("h1")).to_contain_text(f"{ODD[3]} (3) passed")
+    expect(page.locator(".subject")).to_contain_text(f"{ODD[3]} (3) passed")
 
 
 def test_a_live_step_is_watched_and_every_row_has_one_record_after_a_cancel(page, up):
@@ -212,7 +212,7 @@ def test_a_row_counts_as_its_parent_does_and_is_retried_though_the_run_passed(pa
     expect(page.locator(".kinds li")).to_have_text([re.compile(r"^2failed skipped because of answer")])
     page.goto(f"/runs/{run}")
     page.get_by_role("button", name="Retry").click()
-    expect(page.locator("#head")).to_contain_text("retried 1×")
+    expect(page.locator("#run")).to_contain_text("retried 1×")
     up.settled(run)
     assert [it["attempts"] for it in records(up, run, step="answer")] == [1, 2, 2]
 
@@ -223,7 +223,7 @@ def test_the_rows_without_a_score_are_retried_alone(page, up):
     assert up.settled(run)["outcome"] == "infra"
     page.goto(f"/runs/{run}")
     page.get_by_role("button", name="Retry the rows without a score").click()
-    expect(page.locator("#head")).to_contain_text("retried 1×")
+    expect(page.locator("#run")).to_contain_text("retried 1×")
     up.settled(run)
     assert [(it["verdict"], it["attempts"]) for it in records(up, run, step="answer")] == [("failed", 1), ("infra", 2)]
 
@@ -233,8 +233,9 @@ def test_equal_failures_of_a_matrix_are_one_card_and_its_instances_a_table(page,
     step |= {"from": "base", "run": "[ ${{ matrix.cc }} = gcc ] || { echo no such flag; exit 2; }"}
     run = up.submit("matrix", [{"name": "base", "run": "true"}, step])
     up.settled(run)
-    page.goto(f"/runs/{run}")
+    page.goto(f"/runs/{run}/failures")
     expect(page.locator(".failure h2")).to_have_text(["13 instances of test failed exit code 2"])
+    tab(page, "Graph")
     expect(page.locator(".grid").get_by_role("columnheader")).to_have_text(["cc=gcc", "cc=tcc"])
     page.get_by_role("link", name="13 failed").click()
     expect(page.locator(".results .key")).to_have_count(13)

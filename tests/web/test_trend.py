@@ -1,6 +1,7 @@
 """A pipeline over time, and where the time of one run went."""
 
 import pytest
+from conftest import tab
 from pictures import picture
 from playwright.sync_api import expect
 
@@ -20,7 +21,7 @@ def test_the_history_of_a_branch_says_at_which_commit_a_step_went_red(up, page):
     since = "Fails since 84a516841b: 2 runs. It last passed at e9d71f5ee7."
     expect(page.locator(".red")).to_have_text(since)
 
-    page.get_by_role("link", name="History").press("Enter")
+    tab(page, "History")
     expect(page.locator(".failure p")).to_have_text(since)
     expect(page.locator("#durations rect")).to_have_class(["is-passed", "is-passed", "is-failed", "is-failed"])
     expect(page.locator("#rates dd")).to_have_text(["0%", "100%"])
@@ -43,7 +44,7 @@ def test_the_timeline_marks_the_critical_path_through_a_large_matrix(up, page):
     ]
     view = up.settled(up.submit("critical", steps))
     _, later = max((step["attempts"][0]["ended_at_ms"], step["step"]) for step in view["steps"][:2])
-    page.goto(f"/runs/{view['run']}")
+    page.goto(f"/runs/{view['run']}/timeline")
     rows = page.locator(".timeline tbody tr")
     expect(rows).to_have_count(5)
     critical = rows.filter(has=page.get_by_label("on the critical path"))

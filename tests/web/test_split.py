@@ -1,0 +1,87 @@
+"""Tests `split`, which divides a step's tests by their durations in earlier runs."""
+
+import json
+import random
+import statistics
+from collections import Counter
+
+import pytest
+from conftest import pipeline
+
+# A line of `cases` has a test's name and its seconds.
+RUNNER = """
+echo '<testsuite>' >junit.xml
+for name in "$@"; do
+    echo "$name"; echo "<testcase name='$name' time='$(grep "^$name " cases | cut -d' ' -f2)'/>" >>junit.xml
+done
+echo '</testsuite>' >>junit.xml
+[ "$LONGSHORE_ATTEMPT$*" != "1$FAILS" ]
+"""
+
+
+def split_run(up, folder, name, **step):
+    step = {"name": "test", "sources": [{"path": ".", "target": "/src"}], "workdir": "/src"} | step
+    (folder / "p.json").write_text(pipeline(name, [step | {"reports": {"junit": "junit.xml"}, "keep_going": True}]))
+    return up.settled(up.cli("submit", str(folder / "p.json")).strip())
+
+
+def reported(up, view):
+    """Each part's tests."""
+    answers = [up.api("GET", f"/v1/runs/{view['run']}/steps/{it['step']}/tests") for it in view["steps"]]
+    return [[json.loads(line) for line in it.content.splitlines()] if it.ok else [] for it in answers]
+
+
+def names(up, view):
+    return sorted(sorted(case["name"] for case in part) for part in reported(up, view))
+
+
+@pytest.mark.short
+def test_a_slow_test_gets_its_own_part_and_a_retry_runs_the_same_tests(up, tmp_path):
+    def run(cases, fails="", parts=2):
+        (tmp_path / "cases").write_text("".join(f"{name} {seconds}\n" for name, seconds in cases.items()))
+        split = {"parts": parts, "list": "cut -d' ' -f1 cases"}
+        return split_run(up, tmp_path, "split", split=split, run=RUNNER, env={"FAILS": fails})
+
+    assert names(up, run({"a": 90, "b": 1, "c": 1, "d": 1})) == [["a", "c"], ["b", "d"]]
+    failed = run({"a": 90, "b": 1, "c": 1, "new": 500}, fails="a")
+    assert (failed["outcome"], names(up, failed)) == ("failed", [["a"], ["b", "c", "new"]])
+    # This run has other durations, which the retry of the earlier one must not use.
+    wide = run({"a": 1, "b": 70}, parts=3)
+    assert (wide["outcome"], names(up, wide)) == ("passed", [[], ["a"], ["b"]])
+    up.cli("gc")
+    up.cli("retry", failed["run"], "--watch")
+    assert names(up, up.settled(failed["run"])) == [["a"], ["b", "c", "new"]]
+
+
+@pytest.mark.parametrize("script", ["echo a; exit 1", "true", "(echo a; exit 1) | cat"])
+def test_a_list_that_fails_or_is_empty_fails_the_run(up, tmp_path, script):
+    view = split_run(up, tmp_path, "no list", split={"parts": 2, "list": script}, run='echo "$@"')
+    assert view["outcome"] == "failed"
+    assert "`split.list`" in up.cli("logs", view["run"])
+
+
+def test_2000_uneven_tests_of_pytest_run_once_each_in_four_even_parts(up, tmp_path, with_pytest):
+    seed = random.randrange(1 << 32)
+    print("seed", seed)
+    draw = random.Random(seed)
+    # Most tests take milliseconds. The few that take seconds would all meet in one part if the tests were dealt out.
+    seconds = {n: 1.5 if n % 100 == 0 else min(draw.paretovariate(1.5) / 200, 0.5) for n in range(2000)}
+
+    def run():
+        for file in range(0, len(seconds), 50):
+            tests = [f"def test_{n:04}(): time.sleep({it})\n" for n, it in seconds.items() if file <= n < file + 50]
+            (tmp_path / f"test_{file:04}.py").write_text("import time\n" + "".join(tests))
+        split = {"parts": 4, "list": "python -m pytest --collect-only --quiet", "containing": "::"}
+        command = 'python -m pytest --quiet --junitxml=junit.xml "$@"'
+        view = split_run(up, tmp_path, "uneven", image=with_pytest, split=split, run=command)
+        parts = reported(up, view)
+        assert view["outcome"] == "passed"
+        assert Counter(case["name"] for part in parts for case in part) == Counter(f"test_{n:04}" for n in seconds)
+        took = [step["attempts"][0]["phases"]["exec_ms"] for step in view["steps"]]
+        print(f"the parts took {took} ms; the slowest {max(took) / statistics.mean(took):.2f} of the mean")
+        work = [sum(seconds[int(case["name"][5:])] for case in part) for part in parts]
+        return max(work) / statistics.mean(work)
+
+    assert run() > 1.5
+    seconds[2000] = 0.01
+    assert run() <= 1.15
