@@ -167,6 +167,20 @@ fn format_12_has_its_updated_sources_and_the_reason_for_its_miss() {
 }
 
 #[test]
+fn format_12_has_its_run_numbers_its_split_step_its_chat_and_its_ended_sandbox() {
+    let sandbox = opened("format-12/up");
+    assert!(printed(&sandbox, &["replay"]).contains("ci  same"));
+    let _up = Daemon::start(sandbox.with_docker(&["up", "--listen", "127.0.0.1:0"]));
+    let shown = printed(&sandbox, &["show"]);
+    assert!(shown.starts_with("ci #2 ") && shown.contains("test[part=2]  ✗ exit code 1"), "{shown}");
+    assert!(printed(&sandbox, &["logs", "last", "test[part=1]"]).contains("0 have no known duration"));
+    assert!(printed(&sandbox, &["webhook", "list", "--output", "json"]).contains(r#""format":"slack""#));
+    let listed = printed(&sandbox, &["ls", "--sandboxes"]);
+    let run = listed.lines().last().and_then(|line| line.split(' ').next()).unwrap();
+    assert!(printed(&sandbox, &["logs", run]).contains("#1 $ echo recorded"), "{listed}");
+}
+
+#[test]
 fn a_missing_damaged_or_outdated_index_is_made_again() {
     let sandbox = opened("format-5");
     let listed = printed(&sandbox, &["ls"]);
