@@ -37,7 +37,7 @@ pub(crate) struct Layer {
 }
 
 /// The current layers, by their keys.
-struct Layers;
+pub(crate) struct Layers;
 
 impl Collection for Layers {
     const KIND: Kind = Kind::RunnerLayer;

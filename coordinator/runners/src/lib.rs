@@ -29,6 +29,8 @@ mod program;
 mod report;
 mod runner;
 mod start;
+#[cfg(test)]
+mod stored_tests;
 mod tasks;
 mod warm;
 
