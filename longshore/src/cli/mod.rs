@@ -450,7 +450,8 @@ mod tests {
             // Quoted text counts as one word.
             let line: String =
                 line.split('\'').enumerate().map(|(n, part)| if n % 2 == 0 { part } else { "x" }).collect();
-            let words = line.split_whitespace().take_while(|word| !matches!(*word, "#" | "|" | "<" | ">" | "..."));
+            let words =
+                line.split_whitespace().take_while(|word| !matches!(*word, "#" | "|" | "&&" | "<" | ">" | "..."));
             let parsed = super::command().try_get_matches_from(["longshore"].into_iter().chain(words));
             match parsed.map_err(|error| (error.kind(), error)) {
                 Ok(_) | Err((ErrorKind::DisplayVersion | ErrorKind::DisplayHelp, _)) => count += 1,

@@ -52,8 +52,11 @@ fn durations<'a>(names: &BTreeSet<&'a str>, measured: &[Measured]) -> BTreeMap<&
     let mut known = BTreeMap::new();
     for (suite, test, ms) in measured {
         let whole = [words(suite), words(test)].concat();
-        let by_prefix = (1..=whole.len()).rev().find_map(|length| by_words.get(&whole[..length]));
-        if let Some(name) = by_prefix.or_else(|| by_words.get(&words(test))) {
+        // A list may also name a test without its suite.
+        let alone = words(test);
+        let spellings = (1..=whole.len()).map(|length| &whole[..length]).chain([&alone[..]]);
+        let covering = spellings.filter_map(|words| Some((words.len(), by_words.get(words)?)));
+        if let Some((_, name)) = covering.max() {
             // Even a test that is reported with 0 ms takes time.
             *known.entry(*name).or_default() += u128::from(*ms) + 1;
         }
