@@ -53,7 +53,7 @@ def test_a_failure_comes_first_opens_at_its_error_and_is_retried(page, up):
         {"name": "build", "from": "fetch", "needs": ["test", "lint"], "run": COMPILE},
         {"name": "release", "needs": ["build"], "run": "true"},
     ]
-    run = up.submit("zlib", steps, "--label", "branch=main")
+    run = up.submit("zlib", steps, "--label", "branch=develop")
     page.goto(f"/runs/{run}")
     expect(page.locator("h1")).to_have_text("zlib failed")
     tab(page, "Failures")
@@ -88,7 +88,7 @@ def test_a_failure_comes_first_opens_at_its_error_and_is_retried(page, up):
     expect(page.locator("#details section", has_text="History").locator("tbody tr")).to_have_count(2)
     page.goto("/")
     expect(page.locator(".pipelines")).to_contain_text("100% of 2 passed")
-    page.get_by_role("link", name="main", exact=True).first.click()
+    page.get_by_role("link", name="develop", exact=True).click()
     expect(page.locator("tbody tr")).to_have_count(1)
 
 

@@ -93,7 +93,7 @@ async fn called_labels(forge: &Forge, job: &Job) -> Result<Vec<Vec<String>>> {
     // Gitea appends the values of a matrix to a job's name.
     let callers = workflow_jobs(&text.unwrap_or_default(), &[]).into_iter();
     let own = callers.filter(|it| it.uses.is_some() && job.name.starts_with(&it.name)).max_by_key(|it| it.name.len());
-    let mut pending = VecDeque::from_iter(own);
+    let mut pending: VecDeque<_> = own.into_iter().collect();
     let mut labels = Vec::new();
     for _ in 0..FILES_MAX {
         let Some(WorkflowJob { uses: Some(uses), mut arguments, .. }) = pending.pop_front() else { break };

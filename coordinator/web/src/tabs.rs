@@ -39,7 +39,10 @@ pub(crate) async fn show(
     let without_rows: Vec<_> =
         groups.iter().filter(|(_, steps)| steps.iter().all(|step| step.rows.is_none())).collect();
     let mut shown = match &*tab {
-        "failures" => json!({ "failures": Failures::of_steps(&service, found, &Vec::from_iter(&view.steps)).await? }),
+        "failures" => {
+            let steps: Vec<_> = view.steps.iter().collect();
+            json!({ "failures": Failures::of_steps(&service, found, &steps).await? })
+        }
         "tests" => json!({ "tests": TestList::of(&frame, &view.steps).await? }),
         "graph" => {
             let graph = Graph::of(&*pipeline_of(&*found.store, run).await?, &groups);

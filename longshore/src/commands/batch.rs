@@ -25,18 +25,15 @@ pub(super) async fn run(args: BatchArgs, output: Output) -> Result<u8, Failure> 
     let run = RunId::new();
     let dir = Path::new("");
     let pipeline = submit::labelled(plan(&args, run, dir)?, &args.label)?;
-    let code = match runs::named_fleet(&args.remote)? {
-        Some(client) => {
-            submit::send(&client, run, pipeline, dir).await?;
-            submit::watch_or_print(&client, run, true, output).await?
+    let code = if let Some(client) = runs::named_fleet(&args.remote)? {
+        submit::send(&client, run, pipeline, dir).await?;
+        submit::watch_or_print(&client, run, true, output).await?
+    } else {
+        // `longshore up` also shows the runs of other processes.
+        if let Some(up) = runs::fleet_if_any(&args.remote)? {
+            submit::print_link(&up, run, output);
         }
-        None => {
-            // `longshore up` also shows the runs of other processes.
-            if let Some(up) = runs::fleet_if_any(&args.remote)? {
-                submit::print_link(&up, run, output);
-            }
-            Box::pin(here(run, pipeline, dir, &args.here, output)).await?
-        }
+        Box::pin(here(run, pipeline, dir, &args.here, output)).await?
     };
     if code != EXIT_CANCELLED {
         let client = Runs::open(&args.remote)?.client(run)?;

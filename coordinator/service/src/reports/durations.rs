@@ -61,11 +61,8 @@ impl Service {
                 *has_passed.entry(name.clone()).or_insert(true) &= step.outcome == Some(Outcome::Passed);
                 let Some(report) = report_of(step) else { continue };
                 let own = all.entry(name.clone()).or_default();
-                lists
-                    .each(report, u64::MAX, |TestCase { suite, name, ms, .. }| {
-                        _ = own.entry((suite, name)).or_insert(ms)
-                    })
-                    .await;
+                let keep = |TestCase { suite, name, ms, .. }| _ = own.entry((suite, name)).or_insert(ms);
+                lists.each(report, u64::MAX, keep).await;
             }
             wanted.retain(|name| has_passed.get(name) != Some(&true));
             if wanted.is_empty() {

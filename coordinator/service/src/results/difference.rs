@@ -43,7 +43,7 @@ pub async fn difference(now: &Member, before: &Member) -> Result<Option<Differen
     let mut after = None;
     loop {
         let page = smaller.read(Rows::ByNumber(None), after.as_ref(), EXAMINED_MAX).await?;
-        let Some(last) = page.last() else { return Ok(paired(&Vec::from_iter(clusters.into_values()))) };
+        let Some(last) = page.last() else { return Ok(paired(&clusters.into_values().collect::<Vec<_>>())) };
         after = Some(RowCursor::at_id(last.id));
         let twins = twins(&page, larger).await?;
         for row in &page {

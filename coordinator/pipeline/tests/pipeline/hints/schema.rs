@@ -66,7 +66,7 @@ fn files(path: &str, schema: &Json) -> Vec<(String, Json)> {
         }
     }
     // A range has two entries, and a mapping in a matrix's list is an entry of `include` or `exclude`.
-    if schema["items"].is_object() && !path.ends_with(".range") && !path.contains(".matrix.") {
+    if schema["items"].is_object() && path.rsplit('.').next() != Some("range") && !path.contains(".matrix.") {
         all.extend(with_hole(&format!("{path}[]"), &schema["items"]).map(|(place, value)| (place, json!([value]))));
     }
     all
