@@ -106,7 +106,7 @@ cargo fmt --all --check
 cargo clippy --workspace --all-targets --locked -- -D warnings
 # Check this crate again on its own, because it is the only one whose code differs without the simulator's feature.
 cargo clippy --package longshore-protocol --all-targets --locked -- -D warnings
-shellcheck -x -a scripts/*.sh .ci/run ./*/tests/*/make.sh tests/web/*/record.sh coordinator/*/src/scripts/*.sh
+shellcheck -x -a scripts/*.sh .ci/run ./*/tests/*/make.sh ./*/tests/*/*/make.sh tests/web/*/record.sh coordinator/*/src/scripts/*.sh
 biome ci --error-on-warnings
 ruff check --quiet
 ruff format --check --quiet

@@ -214,7 +214,9 @@ function pin() {
 // A run's own page moves on from step to step, until the user turns to one.
 if (!isOfRun) pin();
 for (const name of ["pointerdown", "keydown", "wheel"]) {
-  log.closest(".pane").addEventListener(name, ({ target }) => target.closest("[method=post]") || pin(), { passive: true });
+  log
+    .closest(".pane")
+    .addEventListener(name, ({ target }) => target.closest("[method=post]") || pin(), { passive: true });
 }
 const [steps, current] = ["#steps", "#steps [aria-current]"].map((it) => document.querySelector(it));
 if (current) steps.scrollTop = current.offsetTop - steps.clientHeight / 2;
