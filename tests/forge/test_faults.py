@@ -60,7 +60,7 @@ def test_wrong_replayed_and_huge_deliveries_start_nothing(fleet, app):
     assert requests.post(url, headers=headers, data=body + b" ", timeout=60).status_code == 401
     fleet.noted(app.view, "signature", "wrong signature")
     assert requests.post(url, headers=headers, data=b" " * 6_000_000, timeout=60).status_code == 413
-    fleet.noted(app.view, "delivery", "more than 5.2 MB")
+    fleet.noted(app.view, "delivery", "more than 5 MiB")
     assert len(fleet.runs(app.view)) == 2
 
 

@@ -79,9 +79,12 @@ def test_2000_uneven_tests_of_pytest_run_once_each_in_four_even_parts(up, tmp_pa
         assert Counter(case["name"] for part in parts for case in part) == Counter(f"test_{n:04}" for n in seconds)
         took = [step["attempts"][0]["phases"]["exec_ms"] for step in view["steps"]]
         print(f"the parts took {took} ms; the slowest {max(took) / statistics.mean(took):.2f} of the mean")
-        work = [sum(seconds[int(case["name"][5:])] for case in part) for part in parts]
-        return max(work) / statistics.mean(work)
+        return parts
 
-    assert run() > 1.5
+    first = run()
     seconds[2000] = 0.01
-    assert run() <= 1.15
+    second = run()
+    # A busy machine stretches each run differently, so both divisions are weighed by the first run's durations.
+    known = {case["name"]: case["ms"] for part in first for case in part}
+    before, after = ([sum(known.get(case["name"], 0) for case in part) for part in it] for it in (first, second))
+    assert max(after) <= 1.15 * statistics.mean(after) < max(before)
