@@ -90,7 +90,7 @@ def test_a_huge_repository_and_a_revoked_token_stop_only_their_own(gitea, fleet,
         repository.push({CI: pipeline("push", "true")})
         fleet.connect(repository)
     huge.push({"noise": os.urandom(9 << 20)})
-    fleet.noted(huge.view, "fetch", "the repository has more than 8.4 MB")
+    fleet.noted(huge.view, "fetch", "the repository has more than 8 MiB")
     gitea.api(revoked.owner, "DELETE", f"/users/{revoked.owner}/tokens/{revoked.token['id']}")
     waiting = revoked.push({"a": ""})
     fleet.noted(revoked.view, "fetch", "revoked")
