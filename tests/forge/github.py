@@ -130,8 +130,10 @@ class GitHub(ThreadingHTTPServer):
 
     def check_app(self, token):
         signed, _, signature = token.rpartition(".")
-        (self.folder / "signature").write_bytes(base64.urlsafe_b64decode(signature + "=="))
-        verify = ["openssl", "dgst", "-sha256", "-prverify", self.key, "-signature", self.folder / "signature"]
+        # Requests arrive concurrently, so each needs its own file.
+        file = self.folder / f"signature-{threading.get_ident()}"
+        file.write_bytes(base64.urlsafe_b64decode(signature + "=="))
+        verify = ["openssl", "dgst", "-sha256", "-prverify", self.key, "-signature", file]
         subprocess.run(verify, input=signed.encode(), check=True, capture_output=True)
         header, claims = (json.loads(base64.urlsafe_b64decode(part + "==")) for part in signed.split("."))
         assert (header["alg"], claims["iss"]) == ("RS256", APP_ID)
