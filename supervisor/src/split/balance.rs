@@ -54,7 +54,9 @@ fn durations<'a>(names: &BTreeSet<&'a str>, measured: &[Measured]) -> BTreeMap<&
         let whole = [words(suite), words(test)].concat();
         // A list may also name a test without its suite.
         let alone = words(test);
-        let spellings = (1..=whole.len()).map(|length| &whole[..length]).chain([&alone[..]]);
+        // A report's class is dropped if it only repeats the test's name, as for `test_a.py::test_a`.
+        let twice = alone.repeat(2);
+        let spellings = (1..=whole.len()).map(|length| &whole[..length]).chain([&alone[..], &twice[..]]);
         let covering = spellings.filter_map(|words| Some((words.len(), by_words.get(words)?)));
         if let Some((_, name)) = covering.max() {
             // Even a test that is reported with 0 ms takes time.
@@ -79,6 +81,7 @@ mod tests {
             ("./tests/test_a.py", "tests.test_a.TestB", "test_c"),
             ("example.org/app/db", "example.org/app/db", "TestOpen"),
             ("src/test/java/org/PortTest.java", "org.PortTest", "opens"),
+            ("test_a.py::test_a", "pytest", "test_a"),
             ("parse::tests::empty", "app", "parse::tests::empty"),
         ] {
             let names = [listed, "example.org/app", "tests/test_ab.py"].into();
