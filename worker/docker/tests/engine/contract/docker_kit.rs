@@ -8,6 +8,7 @@ use bollard::query_parameters::{BuildImageOptionsBuilder, ListContainersOptionsB
 use bytes::Bytes;
 use futures_util::{TryStreamExt, future};
 use longshore_engine::prelude::*;
+use longshore_test_kit::lock::lock;
 use longshore_test_kit::services;
 use longshore_worker_docker::DockerEngine;
 
@@ -81,8 +82,14 @@ async fn build(files: Paths, volumes: Volumes) -> String {
     }
     let tar = tar.into_inner().unwrap();
     let reference = format!("longshore-test/built:{}", &blake3::hash(&tar).to_hex()[..32]);
-    let options = BuildImageOptionsBuilder::new().t(&reference).build();
-    let body = bollard::body_full(Bytes::from(tar));
-    behind().await.build_image(options, None, Some(body)).try_for_each(|_| future::ok(())).await.unwrap();
+    let _alone = tokio::task::spawn_blocking(|| lock("built-images")).await.unwrap();
+    let docker = behind().await;
+    if docker.inspect_image(&reference).await.is_err() {
+        // The classic builder's cache reads every child of the base image, and fails if another test removes one
+        // meanwhile.
+        let options = BuildImageOptionsBuilder::new().t(&reference).nocache(true).build();
+        let body = bollard::body_full(Bytes::from(tar));
+        docker.build_image(options, None, Some(body)).try_for_each(|_| future::ok(())).await.unwrap();
+    }
     reference
 }
