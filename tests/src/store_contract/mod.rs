@@ -72,6 +72,7 @@ macro_rules! store_contract {
             reading::runs_are_listed_newest_first_page_by_page,
             reading::a_run_is_returned_with_its_steps_and_later_changes,
             reading::runs_are_found_by_name_state_and_label,
+            reading::sandboxes_are_listed_apart_from_other_runs,
             reading::a_repeated_submit_is_recognized,
             logs::p14_log_rows_of_a_run_are_returned_in_storage_order,
             logs::p14_a_sealed_chunk_replaces_its_rows,

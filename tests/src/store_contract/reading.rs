@@ -4,6 +4,8 @@ use longshore_core::view::{RunOutcome, StepPhase};
 use longshore_protocol::RunId;
 use longshore_storage::store::batch::{Batch, RunRow};
 use longshore_storage::store::runs::{Changed, Cursor, RunFilter, RunPhase, Submitted};
+use longshore_wire::repositories::labels::RUNNER;
+use longshore_wire::runs::SANDBOX_LABEL;
 
 use super::TestDatabase;
 use super::rows::{run_row, step_row, summary};
@@ -38,6 +40,23 @@ pub async fn runs_are_listed_newest_first_page_by_page(database: &impl TestDatab
     assert_eq!(list(None, 10).await, ids);
     assert_eq!(list(None, 2).await, ids[..2]);
     assert_eq!(list(Some(Cursor { submitted_at_ms: 2, run: ids[1] }), 10).await, ids[2..]);
+}
+
+/// The sandbox of an Actions job counts as an ordinary run.
+pub async fn sandboxes_are_listed_apart_from_other_runs(database: &impl TestDatabase) {
+    let store = database.open().await;
+    let epoch = store.take_epoch("t").await.unwrap().unwrap();
+    let [plain, sandbox, job] = [&[][..], &[SANDBOX_LABEL], &[SANDBOX_LABEL, RUNNER]].map(|keys| {
+        let mut row = run_row(1, RunId::new(), false);
+        row.summary.labels = keys.iter().map(|key| ((*key).to_owned(), "x".to_owned())).collect();
+        row
+    });
+    let expected = [(true, vec![sandbox.summary.run]), (false, vec![job.summary.run, plain.summary.run])];
+    store.save(epoch, &Batch { runs: vec![plain, sandbox, job], ..Batch::default() }).await.unwrap();
+    for (wanted, expected) in expected {
+        let found = store.list_runs(&RunFilter { sandboxes: Some(wanted), ..RunFilter::default() }, 10).await.unwrap();
+        assert_eq!(found.iter().map(|run| run.run).collect::<Vec<_>>(), expected);
+    }
 }
 
 /// A run is found by the state in its most recently saved row.

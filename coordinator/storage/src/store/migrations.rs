@@ -15,6 +15,7 @@ pub(super) const SQLITE: &[(&str, &str)] = &[
     ("secrets", include_str!("../../migrations/sqlite/0005_secrets.sql")),
     ("service", include_str!("../../migrations/sqlite/0006_service.sql")),
     ("results", include_str!("../../migrations/sqlite/0007_results.sql")),
+    ("sandbox runs", include_str!("../../migrations/sqlite/0008_sandbox_runs.sql")),
 ];
 
 pub(super) const POSTGRES: &[(&str, &str)] = &[
@@ -23,6 +24,7 @@ pub(super) const POSTGRES: &[(&str, &str)] = &[
     ("secrets", include_str!("../../migrations/postgres/0003_secrets.sql")),
     ("service", include_str!("../../migrations/postgres/0004_service.sql")),
     ("results", include_str!("../../migrations/postgres/0005_results.sql")),
+    ("sandbox runs", include_str!("../../migrations/postgres/0006_sandbox_runs.sql")),
 ];
 
 pub(super) fn migrator(steps: &'static [(&str, &str)]) -> Migrator {
@@ -34,6 +36,8 @@ pub(super) fn migrator(steps: &'static [(&str, &str)]) -> Migrator {
 
 #[cfg(test)]
 mod tests {
+    use sqlx::{AssertSqlSafe, Connection as _, Row as _, SqliteConnection};
+
     use super::*;
 
     #[test]
@@ -45,6 +49,30 @@ mod tests {
             files.sort();
             let listed = (1..).zip(steps).map(|(n, (name, _))| format!("{n:04}_{}.sql", name.replace(' ', "_")));
             assert_eq!(files, listed.collect::<Vec<_>>());
+        }
+    }
+
+    #[tokio::test]
+    async fn earlier_sandboxes_are_marked_and_the_list_of_runs_does_not_read_them() {
+        let mut database = SqliteConnection::connect("sqlite::memory:").await.unwrap();
+        migrator(&SQLITE[..7]).run(&mut database).await.unwrap();
+        let earlier = "
+            INSERT INTO runs (run, submitted_at_ms, tenant, pipeline_hash, done, change, summary)
+                SELECT column1, 0, 't', '', TRUE, 0, '{}' FROM (VALUES ('plain'), ('box'), ('job'));
+            INSERT INTO labels VALUES
+                ('box', 'longshore.sandbox=a'), ('job', 'longshore.sandbox=a'), ('job', 'longshore.runner=b')";
+        sqlx::raw_sql(earlier).execute(&mut database).await.unwrap();
+        migrator(SQLITE).run(&mut database).await.unwrap();
+
+        let marked = sqlx::query_scalar::<_, String>("SELECT run FROM runs WHERE sandbox");
+        assert_eq!(marked.fetch_all(&mut database).await.unwrap(), ["box"]);
+        for tenant in ["", "AND tenant IN ('t')"] {
+            let list = format!(
+                "EXPLAIN QUERY PLAN SELECT summary FROM runs WHERE TRUE {tenant} AND NOT sandbox
+                 ORDER BY submitted_at_ms DESC, run DESC LIMIT 50"
+            );
+            let plan: String = sqlx::query(AssertSqlSafe(list)).fetch_one(&mut database).await.unwrap().get("detail");
+            assert!(plan.contains("without_sandboxes"), "{plan}");
         }
     }
 }

@@ -14,11 +14,16 @@ macro_rules! credentials {
 }
 
 impl SqlStore {
+    /// Whether the migration of this name was applied. A store that is only read keeps the schema of its own version.
+    pub(super) async fn has_migration(&self, name: &'static str) -> Result<bool, StoreError> {
+        let query = sqlx::query_scalar("SELECT COUNT(*) FROM _sqlx_migrations WHERE description = $1");
+        let count: i64 = query.bind(name).fetch_one(&self.readers).await?;
+        Ok(count > 0)
+    }
+
     /// Returns the database's id, or `None` if the schema is too old to have one. Closes the store.
     pub(crate) async fn id_if_any(self) -> Result<Option<String>, StoreError> {
-        let has_id = sqlx::query_scalar("SELECT COUNT(*) FROM _sqlx_migrations WHERE description = 'cache and pins'");
-        let has_id: i64 = has_id.fetch_one(&self.readers).await?;
-        let id = if has_id > 0 { Some(self.id().await?) } else { None };
+        let id = if self.has_migration("cache and pins").await? { Some(self.id().await?) } else { None };
         crate::store::Store::close(&self).await;
         Ok(id)
     }

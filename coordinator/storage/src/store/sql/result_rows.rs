@@ -34,16 +34,8 @@ fn id_of(number: i64, repeat: i64) -> RowId {
 }
 
 impl SqlStore {
-    /// Whether the database has the results table. The store of a past `longshore run` is read without migration, so it
-    /// may lack the results table.
-    async fn has_results(&self) -> Result<bool, StoreError> {
-        let query = sqlx::query_scalar("SELECT COUNT(*) FROM _sqlx_migrations WHERE description = 'results'");
-        let count: i64 = query.fetch_one(&self.readers).await?;
-        Ok(count > 0)
-    }
-
     pub(super) async fn results_bytes(&self, run: RunId) -> Result<u64, StoreError> {
-        if !self.has_results().await? {
+        if !self.has_migration("results").await? {
             return Ok(0);
         }
         // Ids and indexes take about 400 bytes for each row.
@@ -59,7 +51,7 @@ impl SqlStore {
         member: &StepName,
         id: RowId,
     ) -> Result<Option<StepView>, StoreError> {
-        let stored = if self.has_results().await? { self.result(run, member, id).await? } else { None };
+        let stored = if self.has_migration("results").await? { self.result(run, member, id).await? } else { None };
         Ok(stored.map(|stored| stored.view.view))
     }
 

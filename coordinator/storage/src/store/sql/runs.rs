@@ -59,7 +59,12 @@ impl SqlStore {
             query.push(format!(" AND NOT {}", has(key)));
         }
         if let Some(wanted) = sandboxes {
-            query.push(format!(" AND ({} AND NOT {}) = {wanted}", has(SANDBOX_LABEL), has(RUNNER)));
+            let is_sandbox = if self.has_migration("sandbox runs").await? {
+                "sandbox".to_owned()
+            } else {
+                format!("({} AND NOT {})", has(SANDBOX_LABEL), has(RUNNER))
+            };
+            query.push(if *wanted { " AND " } else { " AND NOT " }).push(is_sandbox);
         }
         if let Some(before) = before {
             query.push(" AND (submitted_at_ms, run) < (").push_bind(sql(before.submitted_at_ms));

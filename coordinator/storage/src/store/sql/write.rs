@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use longshore_core::journal::Entry;
 use longshore_protocol::Epoch;
+use longshore_wire::runs::is_sandbox;
 use sqlx::{Connection as _, QueryBuilder};
 
 use super::super::{BEGIN, Db};
@@ -87,7 +88,7 @@ async fn write_cache(batch: &Batch, to: &mut Connection) -> Result<(), StoreErro
 async fn write_views(batch: &Batch, to: &mut Connection) -> Result<(), StoreError> {
     insert(
         to,
-        "INSERT INTO runs (run, submitted_at_ms, tenant, pipeline_hash, done, change, summary, name, state) ",
+        "INSERT INTO runs (run, submitted_at_ms, tenant, pipeline_hash, done, change, summary, name, state, sandbox) ",
         " ON CONFLICT (run) DO UPDATE SET done = excluded.done, change = excluded.change, summary = excluded.summary, \
          state = excluded.state",
         &batch.runs,
@@ -99,6 +100,7 @@ async fn write_views(batch: &Batch, to: &mut Connection) -> Result<(), StoreErro
             // Remove NUL characters from the run's name, because Postgres would reject the batch. No valid name has
             // one.
             values.push_bind(summary.name.replace('\0', "")).push_bind(RunPhase::of(summary).word());
+            values.push_bind(is_sandbox(summary));
         },
     )
     .await?;
