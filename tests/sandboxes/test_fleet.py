@@ -40,6 +40,20 @@ def test_a_key_needs_the_scope(fleet):
         Sandbox.create(api_key="e2b_" + fleet.token("without").encode().hex())
 
 
+def test_the_page_lists_an_ended_sandbox_only_for_its_own_tenant(fleet, monkeypatch):
+    tokens, ended = {}, {}
+    for tenant in ["quiet", "busy"]:
+        tokens[tenant] = fleet.token(tenant, "--tenant", tenant, "--scopes", "sandbox,read")
+        with monkeypatch.context() as own:
+            fleet.use(own, tokens[tenant])
+            box = Sandbox.create()
+            box.kill()
+        ended[tenant] = box.sandbox_id
+    for tenant, token in tokens.items():
+        page = fleet.api("GET", "/sandboxes", token).text
+        assert [owner for owner, box in ended.items() if box in page] == [tenant]
+
+
 def test_the_page_and_the_metrics_have_it(fleet, box):
     assert box.sandbox_id in fleet.api("GET", "/sandboxes", ADMIN).text
     assert "longshore_sandbox_start_seconds_count" in fleet.api("GET", "/metrics", ADMIN).text

@@ -3,6 +3,8 @@
 use longshore_core::journal::Millis;
 use longshore_protocol::RunId;
 use longshore_storage::store::documents::{Collection, DocumentChanges, Kind};
+use longshore_storage::store::{Store, StoreError};
+use longshore_wire::repositories::tenant_of_repository;
 use serde::{Deserialize, Serialize};
 
 use crate::sandboxes::{Ending, Phase, Record};
@@ -49,7 +51,22 @@ impl PastSandboxes {
         if record.ending().is_none() || record.container.equipment.is_internal() {
             return DocumentChanges::new();
         }
-        Self::put(&record.id, &SandboxSummary::of(record, now), Some(now + KEEP_MS))
+        let summary = SandboxSummary::of(record, now);
+        let mut changes = Self::put(&record.id, &summary, Some(now + KEEP_MS));
+        changes.extend(OfTenants::put(&summary, &summary, Some(now + KEEP_MS)));
+        changes
+    }
+
+    /// Reads the newest sandboxes of one tenant and its forks, or of all tenants.
+    pub async fn newest(
+        store: &dyn Store,
+        tenant: Option<&str>,
+        limit: u32,
+    ) -> Result<Vec<SandboxSummary>, StoreError> {
+        match tenant {
+            Some(tenant) => store.page::<OfTenants>(&OfTenants::prefix(tenant), "", limit).await,
+            None => store.page::<Self>("", "", limit).await,
+        }
     }
 }
 
@@ -60,5 +77,26 @@ impl Collection for PastSandboxes {
 
     fn id(sandbox: &str) -> String {
         format!("{:032x}", !u128::from_str_radix(sandbox, 16).unwrap_or(0))
+    }
+}
+
+/// The [`PastSandboxes`] again, by tenant, so that a quiet tenant's list is not searched for among a busy one's.
+struct OfTenants;
+
+impl OfTenants {
+    /// The name is hashed, because an id has only letters, digits and `/`.
+    fn prefix(tenant: &str) -> String {
+        let owner = tenant_of_repository(tenant).unwrap_or(tenant);
+        format!("{:.32}/", blake3::hash(owner.as_bytes()).to_hex())
+    }
+}
+
+impl Collection for OfTenants {
+    const KIND: Kind = Kind::PastSandboxOfTenant;
+    type Value = SandboxSummary;
+    type Key<'a> = &'a SandboxSummary;
+
+    fn id(sandbox: &SandboxSummary) -> String {
+        Self::prefix(&sandbox.tenant) + &PastSandboxes::id(&sandbox.id)
     }
 }

@@ -18,16 +18,13 @@ use crate::render::{Answer, page};
 
 /// The maximum number of live sandboxes in the list, and of ended ones.
 const LIVE_MAX: usize = 500;
-const PAST_MAX: usize = 100;
-
-/// Among how many ended sandboxes of all tenants the caller's are looked for.
-const EXAMINED_MAX: u32 = 2000;
+const PAST_MAX: u32 = 100;
 
 pub(crate) async fn list(State(service): State<Arc<Service>>, Extension(caller): Extension<Caller>) -> Answer {
     let mut live = stored(&*service.store).await?;
     live.retain(|record| caller.sees(&record.tenant) && record.ending().is_none());
-    let past = service.store.page::<PastSandboxes>("", "", EXAMINED_MAX).await?;
-    let past = past.iter().filter(|it| caller.sees(&it.tenant)).take(PAST_MAX).map(|it| json!(it));
+    let past = PastSandboxes::newest(&*service.store, caller.only(), PAST_MAX).await?;
+    let past = past.iter().filter(|it| caller.sees(&it.tenant)).map(|it| json!(it));
     let hosts = service.hosts(&caller);
     let rows: Vec<_> = live.iter().rev().take(LIVE_MAX).map(|record| describe(record, &hosts)).chain(past).collect();
     Ok(page("sandboxes.html", Some(&caller), &json!({ "rows": rows, "more": live.len().saturating_sub(LIVE_MAX) })))

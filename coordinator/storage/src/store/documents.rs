@@ -93,6 +93,8 @@ pub enum Kind {
     BranchVerdict,
     /// What people see of a sandbox after its end.
     PastSandbox,
+    /// A copy of a [`PastSandbox`](Self::PastSandbox), stored under its tenant.
+    PastSandboxOfTenant,
 }
 
 impl Kind {
