@@ -92,13 +92,16 @@ impl Watcher<'_> {
                 in_doubt.insert(file);
             }
         }
+        let checks_all = trigger.file.is_none() && event::skip_mark(trigger, &message).is_none();
         let facts = Facts { message, files, in_doubt, tip: self.tips.get(&trigger.reference).cloned() };
         let copy = trigger.clone();
         let (decision, event) = blocking(move || (event::decide(&copy, &event, facts), event)).await;
-        Ok(match decision {
+        let conclusion = match decision {
             Decision::Plan(files) => Conclusion::Planned(self.submit_all(trigger, &event, files).await?),
             Decision::Conclude(conclusion) => conclusion,
-        })
+        };
+        trigger.files_checked = checks_all && matches!(conclusion, Conclusion::Planned(_) | Conclusion::Dismissed(_));
+        Ok(conclusion)
     }
 
     /// Resolves the branch or tag of a manual trigger, and returns whether it exists. The commit is saved, so that a

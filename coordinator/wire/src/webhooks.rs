@@ -19,7 +19,7 @@ pub enum WebhookEvent {
     /// A pipeline has failed on a repository's default branch, where it was not failing before.
     #[serde(rename = "branch.failed")]
     BranchFailed,
-    /// That pipeline passes again.
+    /// A pipeline that was failing on a repository's default branch passes again.
     #[serde(rename = "branch.fixed")]
     BranchFixed,
     /// A run with rows has finished.
@@ -74,8 +74,9 @@ pub struct Delivery {
     pub event: WebhookEvent,
     /// When the event happened, in milliseconds since the Unix epoch.
     pub at_ms: Millis,
-    /// The run.
-    pub run: RunId,
+    /// The run. Only `branch.failed` and `branch.fixed` can lack one, if they are about a pipeline file's errors.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run: Option<RunId>,
     /// For `step.settled`: the step.
     pub step: Option<StepName>,
     /// The delivery's state.

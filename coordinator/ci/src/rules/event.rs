@@ -106,10 +106,7 @@ pub(crate) fn excluded_by_paths(files: &[File], event: &Event) -> Vec<(String, P
 
 pub(crate) fn decide(trigger: &Trigger, event: &Event, Facts { message, mut files, in_doubt, tip }: Facts) -> Decision {
     let dismissed = |reason| Decision::Conclude(Conclusion::Dismissed(reason));
-    // Markers such as `[skip ci]` do not apply in a merge queue, which would wait forever for the status.
-    let may_skip =
-        trigger.file.is_none() && trigger.tag().is_none() && pulls::in_merge_queue(&trigger.reference).is_none();
-    if let Some(mark) = SKIP_MARKS.iter().find(|mark| may_skip && message.contains(**mark)) {
+    if let Some(mark) = skip_mark(trigger, &message) {
         return dismissed(format!("its commit says {mark}"));
     }
     if files.is_empty() {
@@ -130,6 +127,14 @@ pub(crate) fn decide(trigger: &Trigger, event: &Event, Facts { message, mut file
         }
         Some(_) => Decision::Conclude(Conclusion::Withdrawn),
     }
+}
+
+/// Returns the marker in a commit's message, such as `[skip ci]`, that keeps this event from running anything.
+pub(crate) fn skip_mark(trigger: &Trigger, message: &str) -> Option<&'static str> {
+    // Markers do not apply in a merge queue, which would wait forever for the status.
+    let may_skip =
+        trigger.file.is_none() && trigger.tag().is_none() && pulls::in_merge_queue(&trigger.reference).is_none();
+    SKIP_MARKS.into_iter().find(|mark| may_skip && message.contains(mark))
 }
 
 fn is_wanted(file: &File, event: &Event, is_in_doubt: bool) -> bool {

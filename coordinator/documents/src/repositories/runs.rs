@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use longshore_storage::store::documents::{Collection, Kind};
+use longshore_wire::repositories::trigger::{Started, Trigger};
 use serde::{Deserialize, Serialize};
 
 /// The number of each repository's newest run, by the repository's id.
@@ -26,22 +27,55 @@ pub struct BranchVerdict {
     pipelines: BTreeMap<String, Newest>,
 }
 
-/// The result of a pipeline's newest finished run.
+/// A pipeline's newest result.
 #[derive(Default, Serialize, Deserialize)]
 struct Newest {
     order: u64,
     is_red: bool,
+    /// Whether the file has an error, and has started no run since.
+    #[serde(default)]
+    has_error: bool,
 }
 
 impl BranchVerdict {
     /// Records the result of a run whose event has this order. Returns whether the pipeline has changed its colour.
     pub fn record(&mut self, branch: &str, event: &str, file: &str, order: u64, is_red: bool) -> bool {
+        self.set(branch, format!("{event} {file}"), Newest { order, is_red, has_error: false })
+    }
+
+    /// Records what an event says about the files that got no run. Returns those that have changed their colour, each
+    /// with its errors if it is red now.
+    pub fn record_files(&mut self, branch: &str, trigger: &Trigger) -> Vec<(String, Option<String>)> {
+        let prefix = format!("{} ", trigger.event.word());
+        let order = trigger.order;
+        let mut turned = Vec::new();
+        for Started { file, run, messages } in &trigger.started {
+            let key = format!("{prefix}{file}");
+            if run.is_some() {
+                // That run decides whether the pipeline is green again.
+                self.pipelines.entry(key).and_modify(|newest| newest.has_error &= order < newest.order);
+            } else if self.set(branch, key, Newest { order, is_red: true, has_error: true }) {
+                turned.push((file.clone(), Some(messages.clone())));
+            }
+        }
+        // A repaired file may need no run: it is not for this event, or nothing under its `paths` has changed.
+        let had_error = self.pipelines.iter().filter(|(_, it)| it.has_error && trigger.files_checked);
+        let had_error: Vec<_> = had_error.filter_map(|(key, _)| key.strip_prefix(&prefix)).map(str::to_owned).collect();
+        for file in had_error.into_iter().filter(|file| trigger.started.iter().all(|it| it.file != *file)) {
+            if self.record(branch, trigger.event.word(), &file, order, false) {
+                turned.push((file, None));
+            }
+        }
+        turned
+    }
+
+    fn set(&mut self, branch: &str, key: String, result: Newest) -> bool {
         if self.branch != branch {
             *self = Self { branch: branch.to_owned(), pipelines: BTreeMap::new() };
         }
-        let newest = self.pipelines.entry(format!("{event} {file}")).or_default();
+        let newest = self.pipelines.entry(key).or_default();
         // The run of an older commit may end later, or be retried.
-        order >= newest.order && std::mem::replace(newest, Newest { order, is_red }).is_red != is_red
+        result.order >= newest.order && std::mem::replace(newest, result).is_red != newest.is_red
     }
 }
 

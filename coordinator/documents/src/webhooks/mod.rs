@@ -15,6 +15,7 @@ mod request;
 pub mod slack;
 
 pub use self::model::{
-    Deliveries, DeliveryKey, DueDeliveries, DueDelivery, DueDeliveryKey, Payload, StoredWebhook, WEBHOOKS_MAX, Webhooks,
+    Deliveries, DeliveryKey, DueDeliveries, DueDelivery, DueDeliveryKey, Payload, PipelineFile, StoredWebhook,
+    WEBHOOKS_MAX, Webhooks,
 };
 pub use self::request::{Receiver, check_url};

@@ -1,5 +1,6 @@
 //! Webhooks and their deliveries, as they are stored and shown.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use longshore_core::journal::Millis;
@@ -97,11 +98,26 @@ pub struct Payload {
     pub event: WebhookEvent,
     /// When the event happened, in milliseconds since the Unix epoch.
     pub at_ms: Millis,
-    /// The state of the run when the event happened.
-    pub run: RunSummary,
+    /// The state of the run when the event happened. Every event has either this field or `file`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run: Option<RunSummary>,
     /// The step that settled. Only `step.settled` events have this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub step: Option<StepView>,
+    /// For `branch.failed` and `branch.fixed`: the pipeline file, if its commit started no run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file: Option<PipelineFile>,
+}
+
+/// A pipeline file that cannot run because of an error, or that no longer has that error.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PipelineFile {
+    /// The file's name in `.longshore/`.
+    pub name: String,
+    /// One line for each error. A repaired file has none.
+    pub errors: Option<String>,
+    /// The labels that a run of the file would have, such as its repository, branch and commit.
+    pub labels: BTreeMap<String, String>,
 }
 
 /// A stored delivery that is waiting in a webhook's queue.
@@ -114,7 +130,7 @@ pub struct DueDelivery {
 }
 
 impl DueDelivery {
-    /// The delivery for the journal entry `seq`.
+    /// The delivery of an event. `seq` tells the events of one millisecond apart.
     pub fn new(payload: &Payload, seq: u64) -> Self {
         // The entry that settles a run can cause three events.
         let suffix = match payload.event {
@@ -127,7 +143,7 @@ impl DueDelivery {
             id: format!("{:016x}{:016x}{suffix}", !payload.at_ms, !seq),
             event: payload.event,
             at_ms: payload.at_ms,
-            run: payload.run.run,
+            run: payload.run.as_ref().map(|run| run.run),
             step: payload.step.as_ref().map(|step| step.step.clone()),
             state: DeliveryState::Pending,
             due_at_ms: Some(payload.at_ms),
@@ -185,7 +201,7 @@ mod tests {
             "run": RunId::new(), "name": "p", "tenant": "t", "submitted_at_ms": 0, "cancelling": false,
             "steps_total": 1, "steps_settled": 1,
         }));
-        let payload = Payload { event: WebhookEvent::RunSettled, at_ms: 0, run: run.unwrap(), step: None };
+        let payload = Payload { event: WebhookEvent::RunSettled, at_ms: 0, run: run.unwrap(), step: None, file: None };
         let mut stored = DocumentChanges::new();
         let mut due_at = Vec::new();
         DueDelivery::new(&payload, 1).save(&webhook, &mut stored);

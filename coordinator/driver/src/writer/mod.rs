@@ -6,6 +6,7 @@
 //! * [`rows`] adds the results of rows, [`webhooks`] the deliveries for what was settled;
 //! * [`save`] writes them in one transaction, then publishes, replies and acks.
 
+mod branch_turns;
 mod cache;
 mod changes;
 mod commands;

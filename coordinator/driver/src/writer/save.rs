@@ -14,8 +14,8 @@ use longshore_storage::store::batch::{Batch, EntryRow, RunRow, StepRow};
 use tokio::time::Instant;
 
 use super::Writer;
+use super::branch_turns::Turns;
 use super::changes::Changes;
-use super::webhooks::branch_turns;
 use crate::clock_jumps::ClockReading;
 use crate::inputs::TaskResult;
 use crate::metrics::{attempt_started, attempt_waited, entry_saved};
@@ -24,8 +24,8 @@ impl Writer {
     /// Saves a batch in one transaction. `inputs` is the number of inputs in the batch.
     pub(super) async fn save(&mut self, mut changes: Changes, inputs: usize) -> Result<(), StoreError> {
         self.add_views(&mut changes);
-        let turns = branch_turns(&*self.shared.store, &mut changes.batch).await?;
-        self.add_deliveries(&mut changes, &turns);
+        let turns = Turns::record(&*self.shared.store, &mut changes.batch).await?;
+        self.add_deliveries(&mut changes, turns);
         self.add_statuses(&mut changes);
         // Delete expired documents only when documents are written, because only then can their table grow.
         changes.batch.expire_documents = (!changes.batch.documents.is_empty()).then_some(self.now);

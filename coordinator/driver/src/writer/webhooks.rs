@@ -3,28 +3,27 @@
 use std::collections::BTreeMap;
 
 use longshore_core::journal::Entry;
-use longshore_core::view::RunOutcome;
-use longshore_documents::repositories::{BranchVerdicts, Overviews};
+use longshore_core::view::StepView;
 use longshore_documents::webhooks::{DueDelivery, Payload, StoredWebhook, Webhooks, slack};
-use longshore_pipeline::EventName;
 use longshore_storage::store::batch::Batch;
-use longshore_storage::store::documents::Collection as _;
-use longshore_storage::store::{Store, StoreError};
-use longshore_wire::repositories::labels::{BRANCH, EVENT, FILE, order_of, repository_of};
+use longshore_storage::store::documents::{Collection as _, DocumentChanges};
 use longshore_wire::webhooks::{WebhookEvent, WebhookFormat};
 
 use super::Writer;
+use super::branch_turns::{FileTurn, Turns};
 use super::changes::Changes;
-use super::documents::read;
 
 impl Writer {
     /// Queues a delivery for each settled run and step. Call this after the step views were added to the batch.
-    pub(super) fn add_deliveries(&self, changes: &mut Changes, turns: &BTreeMap<u64, WebhookEvent>) {
-        let hooks = self.tasks.webhooks.borrow();
-        if hooks.is_empty() {
+    pub(super) fn add_deliveries(&self, changes: &mut Changes, turns: Turns) {
+        if self.tasks.webhooks.borrow().is_empty() {
             return;
         }
         let Batch { entries, steps, documents, .. } = &mut changes.batch;
+        for FileTurn { event, tenant, seq, file } in turns.of_files {
+            let payload = Payload { event, at_ms: self.now, run: None, step: None, file: Some(file) };
+            self.queue(&payload, seq, &tenant, &[], documents);
+        }
         let views: BTreeMap<_, _> = steps.iter().map(|row| (row.view.execution, &row.view)).collect();
         for row in entries {
             let (event, run, step) = if let Entry::RunSettled { run, .. } = &row.entry {
@@ -43,16 +42,23 @@ impl Writer {
             let steps =
                 is_run.then(|| self.core.run_view(run.run)).flatten().map(|view| view.steps).unwrap_or_default();
             let batch = steps.iter().any(|step| step.rows.is_some()).then_some(WebhookEvent::BatchSettled);
-            for event in [Some(event), batch, turns.get(&row.seq).copied()].into_iter().flatten() {
-                for hook in hooks.iter().filter(|hook| hook.webhook.wants(event, &run.tenant)) {
-                    let payload = Payload { event, at_ms: row.at_ms, run: run.clone(), step: step.cloned() };
-                    let mut due = DueDelivery::new(&payload, row.seq);
-                    if hook.webhook.format == Some(WebhookFormat::Slack) {
-                        due.body = slack::message(&payload, &steps, &self.shared.url);
-                    }
-                    due.save(&hook.webhook, documents);
-                }
+            let mut payload =
+                Payload { event, at_ms: row.at_ms, run: Some(run.clone()), step: step.cloned(), file: None };
+            for event in [Some(event), batch, turns.of_runs.get(&row.seq).copied()].into_iter().flatten() {
+                payload.event = event;
+                self.queue(&payload, row.seq, &run.tenant, &steps, documents);
             }
+        }
+    }
+
+    /// Queues one event for each webhook that wants it.
+    fn queue(&self, payload: &Payload, seq: u64, tenant: &str, steps: &[StepView], documents: &mut DocumentChanges) {
+        for hook in self.tasks.webhooks.borrow().iter().filter(|hook| hook.webhook.wants(payload.event, tenant)) {
+            let mut due = DueDelivery::new(payload, seq);
+            if hook.webhook.format == Some(WebhookFormat::Slack) {
+                due.body = slack::message(payload, steps, &self.shared.url);
+            }
+            due.save(&hook.webhook, documents);
         }
     }
 
@@ -66,36 +72,4 @@ impl Writer {
             });
         }
     }
-}
-
-/// Records the verdicts of default branches. Returns those that have changed, by the journal entry that did it.
-pub(super) async fn branch_turns(
-    store: &dyn Store,
-    batch: &mut Batch,
-) -> Result<BTreeMap<u64, WebhookEvent>, StoreError> {
-    let Batch { entries, runs, documents, .. } = batch;
-    let mut turns = BTreeMap::new();
-    for row in entries {
-        let Entry::RunSettled { run, outcome, .. } = &row.entry else { continue };
-        let is_red = match outcome {
-            RunOutcome::Passed => false,
-            RunOutcome::Failed | RunOutcome::TimedOut => true,
-            RunOutcome::Infra | RunOutcome::Cancelled => continue,
-        };
-        let Ok(run) = runs.binary_search_by_key(run, |row| row.summary.run).map(|at| &runs[at].summary) else {
-            continue;
-        };
-        let [file, event, branch] = [FILE, EVENT, BRANCH].map(|key| run.labels.get(key).map_or("", String::as_str));
-        let counts = [EventName::Push.word(), EventName::Schedule.word()].contains(&event);
-        let Some(repository) = repository_of(run).filter(|_| counts) else { continue };
-        if read::<Overviews>(store, documents, &repository).await?.is_none_or(|it| it.default_branch != branch) {
-            continue;
-        }
-        let mut verdict = read::<BranchVerdicts>(store, documents, &repository).await?.unwrap_or_default();
-        if verdict.record(branch, event, file, order_of(run), is_red) {
-            turns.insert(row.seq, if is_red { WebhookEvent::BranchFailed } else { WebhookEvent::BranchFixed });
-        }
-        documents.extend(BranchVerdicts::put(&repository, &verdict, None));
-    }
-    Ok(turns)
 }

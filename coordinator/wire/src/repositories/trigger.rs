@@ -48,6 +48,9 @@ pub struct Trigger {
     /// the coordinator tries to start that pipeline again.
     #[serde(default)]
     pub refused: bool,
+    /// Whether the commit's pipeline files were checked. If so, a file that `started` does not list has no error.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub files_checked: bool,
 }
 
 /// A pull request, as the Git host has described it.
@@ -111,6 +114,7 @@ impl Trigger {
             started: Vec::new(),
             reason: None,
             refused: false,
+            files_checked: false,
         }
     }
 
