@@ -101,7 +101,8 @@ def test_a_workspace_package_that_only_the_installation_builds_is_built_again_af
 def test_a_failure_in_any_module_of_a_go_workspace_fails_the_run(user):
     files = {f"a/{name}": text for name, text in projects.GO.files.items()}
     files |= {"b/go.mod": "module packages.test/b\n", "b/b.go": "package b\n", "unused/go.mod": "module unused\n"}
-    files |= {"go.work": "go 1.19\n\nuse (\n\t./a\n\t./b // tools\n\t// ./unused\n)\n"}
+    files |= {"tools/go.mod": "module tools\n", "tools/tools.go": "//go:build tools\n\npackage tools\n"}
+    files |= {"go.work": "go 1.19\n\nuse (\n\t./tools\n\t./a\n\t./b // small\n\t// ./unused\n)\n"}
     user.check_out(projects.GO.but(files, without=projects.GO.files, lock="cd a && go mod tidy"))
     user.ok("init")
     assert user.run().code == 0

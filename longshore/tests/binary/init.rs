@@ -41,6 +41,7 @@ fn the_image_has_the_version_that_the_project_asks_for() {
     for (files, image) in [
         (&[("requirements.txt", ""), (".python-version", "# was 3.9\r\n3.12.4\r\n")][..], "python:3.12"),
         (&[("pyproject.toml", "\u{feff}project = {requires-python = '<3.12, >=3.9'}")], "python:3.11"),
+        (&[("pyproject.toml", "project = {requires-python = '==3.12.4'}")], "python:3.12.4"),
         (&[PACKAGE_JSON, (".nvmrc", "lts/iron")], "node:20"),
         (&[PACKAGE_JSON, (".node-version", "v22.3.0\n")], "node:22"),
         (&[("package.json", &engines("^18 || ^20.5"))], "node:20"),
@@ -69,6 +70,37 @@ docs = [
 "#;
     let pipeline = pipeline_for(&[("pyproject.toml", pyproject)]);
     assert!(pipeline.contains("pip install -e '.[test]'\n"), "{pipeline}");
+}
+
+#[test]
+fn what_only_the_installation_reads_is_in_its_cache_key() {
+    let workspace = ("package.json", r#"{"workspaces": ["app"], "scripts": {"test": "x"}}"#);
+    let app = ("app/package.json", r#"{"dependencies": {"lib": "file:../lib"}}"#);
+    let members = ("pyproject.toml", "tool.uv.workspace.members = ['fast']");
+    for (files, entry) in [
+        (&[workspace, app, ("lib/index.js", "")][..], r#""lib""#),
+        (&[members, ("fast/pyproject.toml", ""), ("fast/sum.cxx", "")], r#""**/*.cxx""#),
+    ] {
+        let pipeline = pipeline_for(files);
+        assert!(pipeline.lines().any(|line| line.contains("cache:") && line.contains(entry)), "{pipeline}");
+    }
+}
+
+#[test]
+fn a_project_gets_the_commands_of_its_own_tools() {
+    let package = |text| [("package.json", text)];
+    let pyproject = |text| [("pyproject.toml", text)];
+    for (files, part) in [
+        (package(r#"{"packageManager": "pnpm@9.1.0"}"#), "pnpm install --no-frozen-lockfile"),
+        (package(r#"{"packageManager": "yarn@4.5.0"}"#), "yarn install --no-immutable"),
+        (package(r#"{"scripts": {"prepublish": "tsc", "test": "x"}}"#), "npm run prepublish\n"),
+        (pyproject("tool.uv.sources.core.workspace = true"), "uv sync --all-packages"),
+        (pyproject("tool.poetry.group.test.optional = true"), "poetry install --with test"),
+        ([("setup.py", "setup(setup_requires=['setuptools_scm'])")], "history: true"),
+    ] {
+        let pipeline = pipeline_for(&files);
+        assert!(pipeline.contains(part), "{part}: {pipeline}");
+    }
 }
 
 #[test]
@@ -115,16 +147,21 @@ fn the_index_is_copied_from_the_shell_but_its_password_is_not() {
 
 #[test]
 fn what_git_ignores_is_left_out_unless_git_tracks_it() {
-    let gitignore = (".gitignore", "# secrets\n.env\n*.log\n");
-    let project = project(&[PACKAGE_JSON, gitignore, ("tests/expected.log", "")]);
-    for args in [&["init", "--quiet"][..], &["add", "--force", "tests"]] {
+    let gitignore = (".gitignore", "# secrets\n.env*\n!.env.example\n*.log\nIcon\r\r\nlib/\nbuild\\out\n*-lock.json\n");
+    let tracked = ["tests/expected.log", ".env.example", "src/Icon/a.js", "web/lib/a.js", "package-lock.json"];
+    let project = project(&[PACKAGE_JSON, gitignore, ("web/.gitignore", "!lib/\n")]);
+    for file in tracked {
+        project.file(file, "");
+    }
+    for args in [&["init", "--quiet"][..], &["add", "--force", "."]] {
         let mut git = Command::new("git");
         git.args(args).current_dir(project.path(""));
         ends_with(0, git);
     }
     ends_with(0, init(&project, &[]));
     let ignored = read(&project, ".longshoreignore");
-    assert!(ignored.contains("\nnode_modules/\n") && ignored.ends_with("\n.env\n"), "{ignored}");
+    assert!(ignored.contains("\nnode_modules/\n") && ignored.ends_with("/\n.env*\n!.env.example\n"), "{ignored}");
+    assert!(read(&project, PIPELINE).contains("npm ci\n"));
 }
 
 #[test]

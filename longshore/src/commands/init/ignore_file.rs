@@ -3,14 +3,14 @@
 //! Without the file, `longshore run` would test with packages and build products that the user's machine has made, and
 //! could pass where a push of the same commit fails.
 
-use std::process::{Command, Stdio};
+use std::path::Path;
 
-use ignore::gitignore::GitignoreBuilder;
+use ignore::Match;
+use ignore::gitignore::{Gitignore, GitignoreBuilder};
+use longshore_inputs::sources::has_windows_separator;
 
 use super::project::Project;
 use crate::failure::Failure;
-
-pub(super) const NAME: &str = ".longshoreignore";
 
 const HEAD: &str = "# Steps get every file of the project except these. Longshore does not read .gitignore.\n";
 
@@ -22,32 +22,36 @@ const PRODUCTS: [&str; 8] =
 pub(super) fn text(project: &Project) -> Result<String, Failure> {
     let gitignore = project.text(".gitignore")?;
     let own = gitignore.lines().filter(|line| !line.trim().is_empty() && !line.starts_with('#'));
-    let tracked = tracked_files();
-    let mut text = HEAD.to_owned();
-    for pattern in PRODUCTS.into_iter().chain(own.filter(|line| !PRODUCTS.contains(line))) {
-        if is_harmless(pattern, &tracked) {
-            text.push_str(pattern);
-            text.push('\n');
+    let all = PRODUCTS.into_iter().chain(own.filter(|line| !PRODUCTS.contains(line)));
+    let mut patterns: Vec<&str> = all.filter(|pattern| is_valid(pattern)).collect();
+    // Git keeps a file that was added despite `.gitignore`, but Longshore would leave the file out.
+    let mut rules = rules_of(&patterns);
+    for file in project.tracked() {
+        while let Some(excluding) = excluding(&rules, file) {
+            patterns.retain(|pattern| pattern.trim_end() != excluding.trim_end());
+            rules = rules_of(&patterns);
         }
     }
-    Ok(text)
+    Ok(patterns.into_iter().fold(HEAD.to_owned(), |text, pattern| text + pattern + "\n"))
 }
 
-/// Whether a pattern is valid and excludes no tracked file. Git keeps a file that was added despite `.gitignore`, but
-/// Longshore would leave the file out.
-fn is_harmless(pattern: &str, tracked: &[String]) -> bool {
+fn is_valid(pattern: &str) -> bool {
+    !has_windows_separator(pattern) && GitignoreBuilder::new("").add_line(None, pattern).is_ok()
+}
+
+fn rules_of(patterns: &[&str]) -> Gitignore {
     let mut builder = GitignoreBuilder::new("");
-    let matcher = builder.add_line(None, pattern).and_then(|builder| builder.build());
-    matcher
-        .is_ok_and(|matcher| !tracked.iter().any(|file| matcher.matched_path_or_any_parents(file, false).is_ignore()))
+    for pattern in patterns {
+        let _ = builder.add_line(None, pattern); // each is valid
+    }
+    builder.build().unwrap_or_else(|_| Gitignore::empty())
 }
 
-/// The files that Git tracks although a usual pattern or `.gitignore` excludes them. Outside a repository, there are
-/// none.
-fn tracked_files() -> Vec<String> {
-    let mut git = Command::new("git");
-    git.args(["ls-files", "-z", "--cached", "--ignored", "--exclude-standard"]);
-    git.args(PRODUCTS.map(|pattern| format!("--exclude={pattern}")));
-    let listed = git.stdin(Stdio::null()).output().map(|output| output.stdout).unwrap_or_default();
-    String::from_utf8_lossy(&listed).split_terminator('\0').map(str::to_owned).collect()
+/// The pattern that excludes a file or one of its directories. No exception brings back a file of such a directory.
+fn excluding(rules: &Gitignore, file: &str) -> Option<String> {
+    let mut paths = Path::new(file).ancestors().take_while(|path| !path.as_os_str().is_empty()).enumerate();
+    paths.find_map(|(height, path)| match rules.matched(path, height > 0) {
+        Match::Ignore(glob) => Some(glob.original().to_owned()),
+        Match::None | Match::Whitelist(_) => None,
+    })
 }

@@ -18,7 +18,7 @@ use longshore_wire::repositories::PIPELINES_DIR;
 use serde_json::json;
 
 use self::languages::Recipe;
-use self::project::Project;
+use self::project::{IGNORE_FILE, Project};
 use crate::cli::{InitArgs, Language, Output};
 use crate::failure::Failure;
 use crate::render::{json, screen};
@@ -33,8 +33,8 @@ pub(super) fn run(args: &InitArgs, output: Output) -> Result<u8, Failure> {
     let recipes = recipes(&project, &marked, args.image.as_deref())?;
 
     let mut files = vec![(pipeline_file.as_str(), pipeline::text(&recipes))];
-    if !exists(ignore_file::NAME) {
-        files.push((ignore_file::NAME, ignore_file::text(&project)?));
+    if !exists(IGNORE_FILE) {
+        files.push((IGNORE_FILE, ignore_file::text(&project)?));
     }
     for (path, text) in &files {
         let written = fs::create_dir_all(PIPELINES_DIR).and_then(|()| fs::write(path, text));

@@ -2,12 +2,16 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::process::{Command, Stdio};
 
 use ignore::{DirEntry, WalkBuilder};
+use longshore_inputs::sources::{Directory, check_not_ignored};
 use longshore_protocol::encoding::{SAVE_AS_UTF8, decode};
 use serde_json::Value;
 
 use crate::failure::Failure;
+
+pub(super) const IGNORE_FILE: &str = ".longshoreignore";
 
 /// These directories hold no sources, even if no `.gitignore` says so.
 const SKIPPED_DIRS: [&str; 6] = [".git", "node_modules", "target", ".venv", "venv", ".tox"];
@@ -21,6 +25,8 @@ const WILDCARDS: [char; 5] = ['[', '{', '*', '?', '\\'];
 pub(super) struct Project {
     /// The relative paths of the files that a clone of the project would have.
     files: BTreeSet<String>,
+    /// The files that Git tracks. Outside a repository, there are none.
+    tracked: Vec<String>,
 }
 
 impl Project {
@@ -28,10 +34,23 @@ impl Project {
         let is_source = |entry: &DirEntry| SKIPPED_DIRS.iter().all(|name| entry.file_name() != *name);
         let mut walk = WalkBuilder::new(".");
         walk.hidden(false).ignore(false).parents(false).git_global(false).require_git(false).filter_entry(is_source);
-        walk.add_custom_ignore_filename(super::ignore_file::NAME);
+        walk.add_custom_ignore_filename(IGNORE_FILE);
         let entries = walk.build().flatten().filter(|entry| entry.path().is_file());
         let relative_path = |entry: DirEntry| Some(entry.path().to_str()?.strip_prefix("./")?.to_owned());
-        Self { files: entries.filter_map(relative_path).collect() }
+        let mut files: BTreeSet<String> = entries.filter_map(relative_path).collect();
+        // A clone also has the files that were added despite `.gitignore`.
+        let tracked = tracked_files();
+        let is_skipped = |path: &str| path.split('/').any(|name| SKIPPED_DIRS.contains(&name));
+        let unseen = tracked.iter().filter(|path| !files.contains(*path) && !is_skipped(path));
+        let root = Directory::own(std::env::current_dir().unwrap_or_default());
+        let reaches_steps = |path: &&String| Path::new(path).is_file() && check_not_ignored(&root, path).is_ok();
+        let added: Vec<_> = unseen.filter(reaches_steps).cloned().collect();
+        files.extend(added);
+        Self { files, tracked }
+    }
+
+    pub(super) fn tracked(&self) -> &[String] {
+        &self.tracked
     }
 
     pub(super) fn has(&self, path: &str) -> bool {
@@ -47,11 +66,19 @@ impl Project {
         self.files().filter_map(|path| path.strip_suffix(name)?.strip_suffix('/')).collect()
     }
 
-    /// Normalises a relative path, as in `./lib/`. Returns `None` unless the path names a file or a subdirectory of the
-    /// project.
-    pub(super) fn member<'a>(&self, path: &'a str) -> Option<&'a str> {
-        let path = path.trim_start_matches("./").trim_end_matches('/');
-        (!path.is_empty() && self.files().any(|file| Path::new(file).starts_with(path))).then_some(path)
+    /// Normalises a relative path, as in `./app/../lib/`. Returns `None` unless the path names a file or a subdirectory
+    /// of the project.
+    pub(super) fn member(&self, path: &str) -> Option<String> {
+        let mut names = Vec::new();
+        for name in path.split('/').filter(|name| !matches!(*name, "" | ".")) {
+            if name == ".." {
+                names.pop()?;
+            } else {
+                names.push(name);
+            }
+        }
+        let member = Some(names.join("/")).filter(|member| !member.is_empty() && !path.starts_with('/'))?;
+        self.files().any(|file| Path::new(file).starts_with(&member)).then_some(member)
     }
 
     /// Returns a file's text with Unix line endings. A missing file counts as empty.
@@ -101,6 +128,12 @@ impl Project {
         }
         found.into_iter().map(str::to_owned).collect()
     }
+}
+
+fn tracked_files() -> Vec<String> {
+    let listed = Command::new("git").args(["ls-files", "-z", "--cached"]).stdin(Stdio::null()).output();
+    let listed = listed.map(|output| output.stdout).unwrap_or_default();
+    String::from_utf8_lossy(&listed).split_terminator('\0').map(str::to_owned).collect()
 }
 
 fn unreadable(path: &str, error: &impl std::fmt::Display) -> Failure {

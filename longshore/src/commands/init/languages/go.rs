@@ -13,7 +13,11 @@ pub(super) fn recipe(project: &Project) -> Result<Recipe, Failure> {
     let in_each_module = |command: &str| -> Vec<String> {
         let in_module = |dir: &&str| match *dir {
             "." => command.to_owned(),
-            dir => format!("(cd {} && {command})", in_shell(dir)),
+            // A module that only pins tools has no packages, and `go test` would fail there.
+            dir => format!(
+                r#"(cd {} && packages=$(go list ./...) && {{ [ -z "$packages" ] || {command}; }})"#,
+                in_shell(dir)
+            ),
         };
         modules.iter().map(in_module).collect()
     };

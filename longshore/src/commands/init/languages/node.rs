@@ -13,7 +13,7 @@ const DEFAULT_MAJOR: u32 = 24;
 const CODE_NAMES: [(&str, u32); 5] = [("gallium", 16), ("hydrogen", 18), ("iron", 20), ("jod", 22), ("krypton", 24)];
 
 /// The scripts that an installation runs, in their order. They often build the package.
-const INSTALL_SCRIPTS: [&str; 2] = ["postinstall", "prepare"];
+const INSTALL_SCRIPTS: [&str; 4] = ["install", "postinstall", "prepublish", "prepare"];
 
 const MANIFESTS: [&str; 10] = [
     "package.json",
@@ -78,7 +78,7 @@ fn package_manager(project: &Project, package: &Value) -> Result<PackageManager,
         let setup = format!("npm install --global --force {}", in_shell(&release));
         PackageManager { program, install: vec![setup, install.to_owned()] }
     };
-    if project.has("pnpm-lock.yaml") {
+    if project.has("pnpm-lock.yaml") || project.has("pnpm-workspace.yaml") || pinned("pnpm@").is_some() {
         let lock = project.lines("pnpm-lock.yaml")?;
         let format = lock.iter().find_map(|line| line.strip_prefix("lockfileVersion")).unwrap_or_default();
         let reader = match version_numbers(format)[..] {
@@ -87,16 +87,23 @@ fn package_manager(project: &Project, package: &Value) -> Result<PackageManager,
             _ => "10",
         };
         let release = format!("pnpm@{}", pinned("pnpm@").unwrap_or(reader));
-        return Ok(through_npm("pnpm", release, "pnpm install --frozen-lockfile"));
+        let frozen = if project.has("pnpm-lock.yaml") { "--frozen-lockfile" } else { "--no-frozen-lockfile" };
+        return Ok(through_npm("pnpm", release, &format!("pnpm install {frozen}")));
     }
-    if project.has("yarn.lock") {
+    let has_lock = project.has("yarn.lock");
+    if has_lock || pinned("yarn@").is_some() {
         // Since version 2, Yarn has another lock format, another package and other flags.
-        return Ok(if project.text("yarn.lock")?.contains("__metadata:") {
+        let pins_modern = pinned("yarn@").is_some_and(|version| version_numbers(version).first() > Some(&1));
+        return Ok(if pins_modern || project.text("yarn.lock")?.contains("__metadata:") {
             let release = format!("@yarnpkg/cli-dist@{}", pinned("yarn@").unwrap_or("4"));
-            through_npm("yarn", release, "yarn install --immutable")
+            through_npm(
+                "yarn",
+                release,
+                if has_lock { "yarn install --immutable" } else { "yarn install --no-immutable" },
+            )
         } else {
             let release = format!("yarn@{}", pinned("yarn@").unwrap_or("1"));
-            through_npm("yarn", release, "yarn install --frozen-lockfile")
+            through_npm("yarn", release, if has_lock { "yarn install --frozen-lockfile" } else { "yarn install" })
         });
     }
     let is_locked = project.has("package-lock.json") || project.has("npm-shrinkwrap.json");
@@ -107,18 +114,22 @@ fn package_manager(project: &Project, package: &Value) -> Result<PackageManager,
 /// The directories that only the installation copies or builds: `file:` dependencies, and the packages of a workspace
 /// that have an install script.
 fn installed_sources(project: &Project, package: &Value) -> Vec<String> {
-    let tables = ["dependencies", "devDependencies"].into_iter().filter_map(|table| package[table].as_object());
-    let versions = tables.flat_map(Map::values).filter_map(Value::as_str);
-    let mut dirs: Vec<&str> = versions.filter_map(|version| project.member(version.strip_prefix("file:")?)).collect();
+    let mut dirs = file_dependencies(project, ".", package);
     if !package["workspaces"].is_null() || project.has("pnpm-workspace.yaml") {
-        // A package.json that is not valid may be a test's fixture.
-        let builds_itself = |dir: &&str| {
+        for dir in project.dirs_with("package.json") {
+            // A package.json that is not valid may be a test's fixture.
             let member = project.json(&format!("{dir}/package.json")).unwrap_or_default();
-            INSTALL_SCRIPTS.iter().any(|script| has_script(&member, script))
-        };
-        dirs.extend(project.dirs_with("package.json").into_iter().filter(builds_itself));
+            dirs.extend(file_dependencies(project, dir, &member));
+            dirs.extend(INSTALL_SCRIPTS.iter().any(|script| has_script(&member, script)).then(|| dir.to_owned()));
+        }
     }
-    dirs.into_iter().map(str::to_owned).collect()
+    dirs
+}
+
+fn file_dependencies(project: &Project, dir: &str, package: &Value) -> Vec<String> {
+    let tables = ["dependencies", "devDependencies"].into_iter().filter_map(|table| package[table].as_object());
+    let paths = tables.flat_map(Map::values).filter_map(|version| version.as_str()?.strip_prefix("file:"));
+    paths.filter(|path| !path.starts_with('/')).filter_map(|path| project.member(&format!("{dir}/{path}"))).collect()
 }
 
 fn major_version(project: &Project, package: &Value) -> Result<u32, Failure> {

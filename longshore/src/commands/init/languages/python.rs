@@ -12,6 +12,7 @@ use crate::render::format::in_shell;
 /// The environment is outside `/src`, where it cannot collide with the sources.
 const CREATE_VENV: &str = "python -m venv /opt/venv";
 const ACTIVATE_VENV: &str = ". /opt/venv/bin/activate";
+const VENV_PYTHON: &str = "/opt/venv/bin/python";
 const JUNIT_FILE: &str = "/tmp/junit.xml";
 
 /// The names of the extras, groups and requirements files that tests usually need.
@@ -20,7 +21,25 @@ const FOR_TESTS: [&str; 4] = ["dev", "test", "tests", "testing"];
 const MANIFESTS: [&str; 6] = ["pyproject.toml", "setup.py", "setup.cfg", "uv.lock", "poetry.lock", "constraints.txt"];
 
 /// An editable installation sees edits of Python files, but does not compile its extensions again.
-const EXTENSION_SOURCES: [&str; 9] = ["*.pyx", "*.pxd", "*.c", "*.cc", "*.cpp", "*.h", "*.hpp", "*.rs", "Cargo.toml"];
+const EXTENSION_SOURCES: [&str; 17] = [
+    "*.pyx",
+    "*.pxd",
+    "*.pxi",
+    "*.c",
+    "*.cc",
+    "*.cpp",
+    "*.cxx",
+    "*.cu",
+    "*.h",
+    "*.hh",
+    "*.hpp",
+    "*.f90",
+    "*.rs",
+    "Cargo.toml",
+    "Cargo.lock",
+    "CMakeLists.txt",
+    "meson.build",
+];
 
 /// The build plugins that take the package's version from Git's tags.
 const VERSION_PLUGINS: [&str; 5] =
@@ -48,10 +67,12 @@ pub(super) fn recipe(project: &Project) -> Result<Recipe, Failure> {
         format!("python -m pytest --junitxml={JUNIT_FILE}")
     };
     let has_tests = project.files().any(|path| path.contains("test") && has_extension(path, "py"));
-    let build_requirements = manifests.pyproject["build-system"]["requires"].to_string();
+    let build_requirements = manifests.pyproject["build-system"]["requires"].to_string()
+        + &project.text("setup.py")?
+        + &project.text("setup.cfg")?;
     Ok(Recipe {
         name: "python",
-        image: format!("python:3.{}", python_version::minor(project, &manifests.pyproject)?),
+        image: format!("python:{}", python_version::choose(project, &manifests.pyproject)?),
         cache_files: manifests.cache_files(),
         install,
         test: vec![ACTIVATE_VENV.to_owned(), test],
@@ -84,20 +105,27 @@ impl<'a> Manifests<'a> {
 
     /// The commands that install the project and the dependencies of its tests into the active environment.
     fn installation(&self) -> Result<Vec<String>, Failure> {
+        let tool = &self.pyproject["tool"];
         let extras = self.extras()?;
         let groups = flags("--group", &keys_for_tests(&self.pyproject["dependency-groups"]));
-        if self.project.has("uv.lock") {
+        // pip does not read these settings, and would take a member of the workspace from the index.
+        let needs_uv = ["sources", "workspace", "dev-dependencies"].iter().any(|key| !tool["uv"][key].is_null());
+        if self.project.has("uv.lock") || needs_uv {
+            let locked = if self.project.has("uv.lock") { " --locked" } else { "" };
             let extras = flags("--extra", &extras);
-            // `--inexact` keeps pip and uv themselves in the environment.
-            let sync = format!("uv sync --locked --all-packages --active --inexact{extras}{groups}");
+            // `--inexact` keeps pip and uv themselves in the environment. Without `--python`, uv would replace the
+            // environment if `.python-version` names another release.
+            let sync =
+                format!("uv sync{locked} --all-packages --active --inexact --python {VENV_PYTHON}{extras}{groups}");
             return Ok(vec!["pip install uv".to_owned(), sync]);
         }
-        if self.project.has("poetry.lock") || self.pyproject["tool"]["poetry"].is_object() {
+        if self.project.has("poetry.lock") || tool["poetry"].is_object() {
+            let groups = flags("--with", &keys_for_tests(&tool["poetry"]["group"]));
             // Poetry has its own environment, so that its dependencies do not conflict with the project's.
             return Ok(vec![
                 "python -m venv /opt/poetry".to_owned(),
                 "/opt/poetry/bin/pip install poetry".to_owned(),
-                format!("/opt/poetry/bin/poetry install{}", flags("--extras", &extras)),
+                format!("/opt/poetry/bin/poetry install{}{groups}", flags("--extras", &extras)),
             ]);
         }
         let mut commands = Vec::new();
@@ -140,16 +168,17 @@ impl<'a> Manifests<'a> {
 
     fn cache_files(&self) -> Vec<String> {
         let mut files = self.project.patterns(&MANIFESTS);
-        if self.is_package() {
+        let has_members = ["setup.py", "pyproject.toml"].iter().any(|name| !self.project.dirs_with(name).is_empty());
+        if self.is_package() || has_members {
             files.extend(self.project.patterns(&EXTENSION_SOURCES));
         }
-        files.extend(self.requirements_files.iter().copied().chain(self.installed_paths()).map(str::to_owned));
+        files.extend(self.requirements_files.iter().copied().map(str::to_owned).chain(self.installed_paths()));
         files
     }
 
     /// The project's own files and directories that the installation reads or copies: included requirements files, and
     /// dependencies on a path that are not editable.
-    fn installed_paths(&self) -> Vec<&str> {
+    fn installed_paths(&self) -> Vec<String> {
         let lines = self.requirements.iter().filter(|line| !line.starts_with("-e") && !line.starts_with("--editable"));
         let of_requirements = lines.filter_map(|line| {
             let is_include = ["-r", "-c", "--requirement", "--constraint"].iter().any(|flag| line.starts_with(flag));
@@ -182,7 +211,7 @@ impl<'a> Manifests<'a> {
 /// Whether a requirements file is for the program or its tests, unlike `requirements-docs.txt`.
 fn is_for_tests(path: &str) -> bool {
     let mut words = path.split(['/', '-', '_', '.']);
-    words.all(|word| matches!(word, "requirements" | "txt" | "base") || FOR_TESTS.contains(&word))
+    words.all(|word| matches!(word, "requirements" | "txt" | "base" | "local") || FOR_TESTS.contains(&word))
 }
 
 fn keys_for_tests(table: &Value) -> Vec<&'static str> {
