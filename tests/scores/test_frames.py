@@ -98,6 +98,13 @@ def test_results_have_the_index_and_the_order_of_the_rows(up, index):
         assert list(earlier[name]) == list(results[name]) == list(exported[name]), name
 
 
+def test_an_index_may_have_the_name_of_a_result_column(up):
+    frame = pd.DataFrame({"key": ["a", "b"], "n": [1, 2]}).set_index("key")
+    results = longshore.batch(frame, "true", image=BUSYBOX, key="key").to_pandas()
+    assert results.groupby("key")["passed"].mean().to_dict() == {"a": 1, "b": 1}
+    assert list(results.index) == list(results["fields.key"]) == ["a", "b"]
+
+
 def test_means_leave_out_the_rows_without_a_score(up):
     write = "echo score={} >>$LONGSHORE_OUTPUT"
     scripts = [
@@ -117,8 +124,8 @@ def test_means_leave_out_the_rows_without_a_score(up):
 
 def test_a_column_gets_a_type_that_changes_no_cell(up):
     rows = [
-        {"gap": 2**53 + 1, "huge": 10**30, "mixed": 2**53 + 1, "loss": 0.5, "lines": "answer=3.10\nscore=1"},
-        {"huge": 1, "mixed": 0.5, "loss": float("nan"), "late": [1], "lines": "answer=yes\nscore=nan"},
+        {"gap": 2**53 + 1, "huge": 10**30, "mixed": 2**53 + 1, "loss": 0.5, "lines": "answer=3.10\nscore=1\ntiny=0.00001\nloss=inf"},
+        {"huge": 1, "mixed": 0.5, "loss": float("nan"), "late": [1], "lines": "answer=yes\nscore=nan\ntiny=no"},
     ]
     script = 'echo "$LINES" >>$LONGSHORE_OUTPUT'
     results = longshore.batch(rows, script, image=BUSYBOX, env={"LINES": "${{ row.lines }}"}).to_pandas()
@@ -130,6 +137,8 @@ def test_a_column_gets_a_type_that_changes_no_cell(up):
         "fields.late": pd.Series([None, [1]]),
         "values.answer": pd.Series(["3.10", "yes"], dtype="string"),
         "values.score": pd.Series([1.0, np.nan]),
+        "values.tiny": pd.Series(["0.00001", "no"], dtype="string"),
+        "values.loss": pd.Series([np.inf, np.nan]),
     }
     assert_frame_equal(results[list(expected)], pd.DataFrame(expected), check_exact=True)
 
@@ -145,8 +154,9 @@ def test_a_data_set_gives_the_rows_that_it_shows(up):
     rows = [{"id": 2**62 + n, "x": 0.1 * n, "tests": [{"in": [n], "out": None}], "text": "é🦀"} for n in range(4)]
     whole = datasets.Dataset.from_list(rows)
     chosen = whole.select([3, 1])
-    for data in [chosen, chosen.with_format("numpy"), chosen.with_format("pandas"), chosen.to_iterable_dataset()]:
-        assert received(data, key="id")[1] == [rows[3], rows[1]]
+    for data in [chosen, chosen.to_iterable_dataset()]:
+        for kind in [None, "numpy", "pandas"]:
+            assert received(data.with_format(kind), key="id")[1] == [rows[3], rows[1]], kind
     assert received(chosen.with_format("numpy", columns=["x"]))[1] == [{"x": rows[3]["x"]}, {"x": rows[1]["x"]}]
     doubled = chosen.with_transform(lambda batch: {"text": [text * 2 for text in batch["text"]]})
     assert received(doubled)[1] == [{"text": "é🦀é🦀"}] * 2

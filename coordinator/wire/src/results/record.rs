@@ -41,7 +41,7 @@ pub struct Record {
     /// What the row wrote to `$LONGSHORE_OUTPUT`: numbers and strings. `007`, `1e400` and integers beyond 2^53 are
     /// strings.
     pub values: BTreeMap<String, Value>,
-    /// The original text of numbers that JSON would write differently, such as `3.10`.
+    /// The original text of numbers that a program may print differently, such as `3.10` and `0.00001`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub as_written: BTreeMap<String, String>,
     /// The number of attempts, including those before a retry of the run.
@@ -106,7 +106,9 @@ impl Record {
                 record.values.insert(name, Value::String(text));
                 continue;
             };
-            if number.to_string() != text {
+            // Languages disagree on when to print a float with an exponent.
+            let is_extreme = |it: f64| number.is_f64() && it != 0.0 && !(1e-4..1e16).contains(&it.abs());
+            if number.to_string() != text || number.as_f64().is_some_and(is_extreme) {
                 record.as_written.insert(name.clone(), text);
             }
             record.values.insert(name, Value::Number(number));

@@ -51,7 +51,7 @@ def to_frame(records: Iterable[dict[str, Any]], rows: pandas.DataFrame | None) -
     common = {name: pandas.Series(cells, dtype=COLUMNS[name]) for name, cells in fixed.items()}
     columns = {name: common[name] for name in LEADING}
     for name in values.names():
-        column = _series(values.pop(name))
+        column = _series([float(cell) if cell in NOT_FINITE else cell for cell in values.pop(name)])
         # An answer of `3.10` among words is a word too.
         is_numeric = pandas.api.types.is_numeric_dtype(column)
         columns[f"values.{name}"] = column if is_numeric else pandas.Series(written.pop(name), dtype="string")
@@ -60,7 +60,9 @@ def to_frame(records: Iterable[dict[str, Any]], rows: pandas.DataFrame | None) -
         return pandas.DataFrame(columns | common)
     rows = rows.take([number - 1 for number in fixed["number"]])
     columns |= {f"fields.{name}": column.reset_index(drop=True) for name, column in rows.items()}
-    return pandas.DataFrame(columns | common).set_axis(rows.index)
+    # pandas cannot group by a name that is both a column and a level. Such a level remains as `fields.NAME`.
+    index = rows.index.set_names([None if name in COLUMNS else name for name in rows.index.names])
+    return pandas.DataFrame(columns | common).set_axis(index)
 
 
 class _Columns:

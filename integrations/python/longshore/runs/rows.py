@@ -56,6 +56,8 @@ def _iterate(rows: Any) -> Iterator[Any]:
         # A format such as numpy would round floats to 32 bits. The selection of columns stays.
         selection = {name: rows.format[name] for name in ("columns", "output_all_columns")}
         rows = rows.with_format(None, **selection)
+    if _is_instance(rows, "datasets", "IterableDataset"):
+        rows = rows.with_format(None)
     if _is_instance(rows, "pyarrow", "Table"):
         names_of(rows.column_names)
         rows = (row for batch in rows.to_batches(ARROW_BATCH_ROWS) for row in batch.to_pylist())
