@@ -407,7 +407,7 @@ fn failure(run: RunId, steps: &[StepView]) -> BuildState {
     let outcome = failed.and_then(|step| step.outcome.as_ref()).map(Outcome::to_string).unwrap_or_default();
     // Strip a suffix such as `-user` from the step's name, because the SDKs expect only the instruction's number.
     let step = failed.and_then(|step| step.step.as_str().split('-').next()).unwrap_or(LAST_STEP).to_owned();
-    let reason = format!("step {step} of the build: {outcome}; `longshore logs {run}` prints its log");
+    let reason = format!("step {step} of the build: {outcome}; `longshore logs {}` prints its log", run.short());
     BuildState::Failed { step, reason }
 }
 

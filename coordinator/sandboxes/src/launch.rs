@@ -219,7 +219,9 @@ fn not_started(outcome: &Outcome, run: RunId, template: &str) -> SandboxError {
         )),
         (Some(InfraCause::SnapshotLost), _) => SandboxError::FilesLost(template.to_owned()),
         (_, Outcome::Infra { stage: InfraStage::Queue, reason, .. }) => SandboxError::NoRoom(reason.clone()),
-        (_, Outcome::Error { reason }) => SandboxError::Invalid(format!("{reason} (see `longshore logs {run}`)")),
+        (_, Outcome::Error { reason }) => {
+            SandboxError::Invalid(format!("{reason} (see `longshore logs {}`)", run.short()))
+        }
         (_, other) => SandboxError::NotStarted(other.to_string()),
     }
 }

@@ -17,10 +17,10 @@ use longshore_wire::repositories::labels;
 use serde_json::{Value, json};
 
 use crate::failures::is_listed;
-use crate::matrix::by_name_in_file;
 use crate::render::{Answer, page};
 use crate::repositories::forge_url;
 use crate::status::Status;
+use crate::step_list::by_name_in_file;
 
 /// How many pending approvals are shown. More appear as these are decided.
 const APPROVALS_MAX: usize = 20;

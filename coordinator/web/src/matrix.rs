@@ -6,7 +6,6 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
-use indexmap::IndexMap;
 use longshore_core::view::{StepView, Verdict};
 use longshore_http::ApiError;
 use longshore_pipeline::find_name;
@@ -25,6 +24,7 @@ use crate::frame::Frame;
 use crate::grid::{Grid, label};
 use crate::progress::{Progress, durations, histogram};
 use crate::render::Answer;
+use crate::step_list::by_name_in_file;
 use crate::table::{Asked, LINES, Line, Table, filled};
 use crate::usual::command_ms;
 
@@ -114,17 +114,4 @@ fn table<'a>(steps: &[&'a StepView], asked: &Asked, skip: usize, hosts: &Hosts) 
     let lines = wanted.into_iter().skip(skip).take(LINES as usize);
     let lines = lines.map(|(number, step)| Line::of_instance(step, number, label(&step.step), hosts));
     Ok(Table::of(lines.collect(), next.map(|next| next.to_string())))
-}
-
-/// Groups instances by their step's name in the pipeline file. A matrix that is computed at run time has a placeholder
-/// step, which is left out once the instances exist.
-pub(crate) fn by_name_in_file(steps: &[StepView]) -> IndexMap<&str, Vec<&StepView>> {
-    let mut groups: IndexMap<&str, Vec<&StepView>> = IndexMap::new();
-    for step in steps {
-        groups.entry(step.step.base()).or_default().push(step);
-    }
-    for (name, steps) in groups.iter_mut().filter(|(_, steps)| steps.len() > 1) {
-        steps.retain(|step| step.step.as_str() != *name || !step.attempts.is_empty());
-    }
-    groups
 }

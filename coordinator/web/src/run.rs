@@ -18,10 +18,10 @@ use serde_json::json;
 
 use crate::frame::{Frame, pipeline_of};
 use crate::job;
-use crate::matrix::{WithRows, by_name_in_file};
+use crate::matrix::WithRows;
 use crate::render::Answer;
 use crate::step::{self, Chosen};
-use crate::step_list::{StepList, most_telling};
+use crate::step_list::{StepList, by_name_in_file, most_telling};
 
 /// For a matrix step with data rows, the maximum number of instances that the run's page lists. The step's own page
 /// lists all instances.

@@ -1,15 +1,15 @@
 //! The list of steps beside a log.
 
+use indexmap::IndexMap;
 use longshore_core::view::StepView;
 use longshore_protocol::StepName;
 use longshore_protocol::process::wall_ms;
 use serde::Serialize;
 
 use crate::grid::label;
-use crate::matrix::by_name_in_file;
 use crate::status::{Class, Status};
 
-/// Of a larger matrix and a longer pipeline, the list has the steps with the most important states.
+/// The most steps and instances in the list. Beyond these limits, it keeps those with the most important states.
 pub(crate) const INSTANCES_MAX: usize = 12;
 const GROUPS_MAX: usize = 200;
 
@@ -84,4 +84,17 @@ pub(crate) fn most_telling(steps: &[StepView]) -> Option<StepName> {
     let running = || of_class(Class::Running).min_by_key(|step| step.attempts.last().map(|it| it.accepted_at_ms));
     let last = || with_log().filter(|step| end(step).is_some()).max_by_key(end);
     failed.or_else(running).or_else(last).or_else(|| with_log().next()).map(|step| step.step.clone())
+}
+
+/// Groups instances by their step's name in the pipeline file. A matrix that is computed at run time has a placeholder
+/// step, which is left out once the instances exist.
+pub(crate) fn by_name_in_file(steps: &[StepView]) -> IndexMap<&str, Vec<&StepView>> {
+    let mut groups: IndexMap<&str, Vec<&StepView>> = IndexMap::new();
+    for step in steps {
+        groups.entry(step.step.base()).or_default().push(step);
+    }
+    for (name, steps) in groups.iter_mut().filter(|(_, steps)| steps.len() > 1) {
+        steps.retain(|step| step.step.as_str() != *name || !step.attempts.is_empty());
+    }
+    groups
 }

@@ -4,10 +4,10 @@ use std::fmt;
 
 const FULL: &str = "later commands are not recorded";
 
-/// Stands for a line break in a command.
+/// The character that stands for a line break in a command.
 const BREAK: &str = "␤";
 
-/// One line. Its text is part of the storage format.
+/// A line about a command. Its text is part of the storage format.
 #[derive(Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the examples show the fields")]
 pub enum Logged {
@@ -20,7 +20,7 @@ pub enum Logged {
 }
 
 impl Logged {
-    /// `None` for other lines, such as the worker's notices.
+    /// Parses a line. Returns `None` for other lines, such as the worker's notices.
     pub fn parse(line: &str) -> Option<Self> {
         if line == FULL {
             return Some(Self::Full);
