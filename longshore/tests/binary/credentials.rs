@@ -142,7 +142,10 @@ fn backup_and_restore(mut site: Site, empty_database: String) {
 
     let credentials = format!("token {id} (leaked) of tenant default\n  secret KEY of tenant default\n");
     let said = site.run(0, "restore copy --replace");
-    assert!(said.starts_with("restored 2 runs") && said.contains(&format!("{}  waits", open.trim())), "{said}");
+    assert!(
+        said.starts_with("restored 2 runs") && said.contains(&format!("{}  waits", open.lines().next().unwrap())),
+        "{said}"
+    );
     assert!(said.contains(&format!("would bring them back:\n  {credentials}")), "{said}");
     check(&mut site, &leaked, 2, "16");
 
