@@ -68,6 +68,18 @@ def test_a_pipeline_file_with_an_error_makes_the_branch_red_until_it_is_repaired
     assert "|review.yaml> cannot run" in red and "|review.yaml> no longer has an error on main" in repaired
 
 
+def test_a_file_with_an_error_stays_red_when_a_push_does_not_match_its_paths(fleet, app, chat):
+    def deploy(**step):
+        return {".longshore/ci.yaml": pipeline({"push": {"paths": ["src/**"]}}, {"name": "a", "run": "true"} | step)}
+
+    app.status(app.push(deploy(needs=["missing"]) | {"src/a": "1"}))
+    assert app.status(app.push({"README": "1"}))["status"] == "failure"
+    (message,) = chat()
+    assert "ci.yaml> cannot run" in message
+    assert app.status(app.push(deploy()))["status"] == "success"
+    assert "is green again" in chat()[1]
+
+
 def test_a_batch_says_how_many_of_its_rows_have_passed(fleet, chat):
     fleet.write("", {"rows.jsonl": '{"n": 1}\n{"n": 1}\n{"n": 1}\n{"n": 2}\n'})
     fleet.run({"run": "true"})

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 
 use longshore_core::journal::Entry;
 use longshore_core::view::{RunOutcome, RunSummary};
+use longshore_documents::repositories::BranchVerdicts;
 use longshore_pipeline::{Baseline, EventName, Patterns};
 use longshore_storage::store::runs::RunFilter;
 use longshore_wire::repositories::labels::{self, BRANCH, COMMIT, EVENT, FILE, PULL_REQUEST, REPOSITORY};
@@ -50,8 +51,13 @@ impl Watcher<'_> {
 
     /// Whether a pipeline file must run although the push changed nothing under `paths`. It must if its last run did
     /// not pass, or if files under `paths` have changed since that run. The last run is taken from the trigger's
-    /// branch, or else from the default branch. Returns `false` if the file has never run.
+    /// branch, or else from the default branch. A file that could not run on the default branch is in doubt too, because
+    /// only planning it again shows whether its error is gone. Otherwise, a file that has never run is not.
     pub(crate) async fn is_in_doubt(&self, trigger: &Trigger, file: &str, paths: &Patterns) -> Result<bool, Problem> {
+        let verdict = self.service.store.get::<BranchVerdicts>(&self.repository.id).await?;
+        if verdict.is_some_and(|verdict| verdict.has_error(trigger, file)) {
+            return Ok(true);
+        }
         let mut runs = self.runs_of_ref(trigger, file).await?;
         if runs.is_empty() {
             let pushed = [(EVENT, EventName::Push.word()), (BRANCH, &self.overview.default_branch)];

@@ -58,7 +58,7 @@ impl BranchVerdict {
                 turned.push((file.clone(), Some(messages.clone())));
             }
         }
-        // A repaired file may need no run: it is not for this event, or nothing under its `paths` has changed.
+        // A repaired file needs no run if it is not for this event, and a deleted one neither.
         let had_error = self.pipelines.iter().filter(|(_, it)| it.has_error && trigger.files_checked);
         let had_error: Vec<_> = had_error.filter_map(|(key, _)| key.strip_prefix(&prefix)).map(str::to_owned).collect();
         for file in had_error.into_iter().filter(|file| trigger.started.iter().all(|it| it.file != *file)) {
@@ -67,6 +67,12 @@ impl BranchVerdict {
             }
         }
         turned
+    }
+
+    /// Whether a file could not run for the last such event on the trigger's branch.
+    pub fn has_error(&self, trigger: &Trigger, file: &str) -> bool {
+        let newest = self.pipelines.get(&format!("{} {file}", trigger.event.word()));
+        trigger.branch() == Some(&self.branch) && newest.is_some_and(|newest| newest.has_error)
     }
 
     fn set(&mut self, branch: &str, key: String, result: Newest) -> bool {
