@@ -94,13 +94,18 @@ fn a_project_gets_the_commands_of_its_own_tools() {
         (package(r#"{"packageManager": "pnpm@9.1.0"}"#), "pnpm install --no-frozen-lockfile"),
         (package(r#"{"packageManager": "yarn@4.5.0"}"#), "yarn install --no-immutable"),
         (package(r#"{"scripts": {"prepublish": "tsc", "test": "x"}}"#), "npm run prepublish\n"),
-        (pyproject("tool.uv.sources.core.workspace = true"), "uv sync --all-packages"),
+        (pyproject("project.name = 'a'\ntool.uv.sources.core.path = 'core'"), "uv sync --all-packages"),
         (pyproject("tool.poetry.group.test.optional = true"), "poetry install --with test"),
         ([("setup.py", "setup(setup_requires=['setuptools_scm'])")], "history: true"),
     ] {
         let pipeline = pipeline_for(&files);
         assert!(pipeline.contains(part), "{part}: {pipeline}");
     }
+    // A stray setting of another tool decides nothing.
+    let yarn = ("package.json", r#"{"packageManager": "yarn@1.22.22"}"#);
+    assert!(pipeline_for(&[yarn, ("package-lock.json", "")]).contains("npm ci\n"));
+    let torch = ("pyproject.toml", "tool.uv.sources.torch.index = 'cpu'");
+    assert!(pipeline_for(&[torch, ("requirements.txt", "")]).contains("pip install -r requirements.txt\n"));
 }
 
 #[test]

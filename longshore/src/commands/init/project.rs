@@ -1,11 +1,10 @@
 //! Reads the files of the project in the current directory.
 
-use std::collections::BTreeSet;
-use std::path::Path;
+use std::collections::{BTreeSet, HashSet};
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use ignore::{DirEntry, WalkBuilder};
-use longshore_inputs::sources::{Directory, check_not_ignored};
 use longshore_protocol::encoding::{SAVE_AS_UTF8, decode};
 use serde_json::Value;
 
@@ -31,21 +30,13 @@ pub(super) struct Project {
 
 impl Project {
     pub(super) fn here() -> Self {
-        let is_source = |entry: &DirEntry| SKIPPED_DIRS.iter().all(|name| entry.file_name() != *name);
-        let mut walk = WalkBuilder::new(".");
-        walk.hidden(false).ignore(false).parents(false).git_global(false).require_git(false).filter_entry(is_source);
-        walk.add_custom_ignore_filename(IGNORE_FILE);
-        let entries = walk.build().flatten().filter(|entry| entry.path().is_file());
-        let relative_path = |entry: DirEntry| Some(entry.path().to_str()?.strip_prefix("./")?.to_owned());
-        let mut files: BTreeSet<String> = entries.filter_map(relative_path).collect();
-        // A clone also has the files that were added despite `.gitignore`.
         let tracked = tracked_files();
-        let is_skipped = |path: &str| path.split('/').any(|name| SKIPPED_DIRS.contains(&name));
-        let unseen = tracked.iter().filter(|path| !files.contains(*path) && !is_skipped(path));
-        let root = Directory::own(std::env::current_dir().unwrap_or_default());
-        let reaches_steps = |path: &&String| Path::new(path).is_file() && check_not_ignored(&root, path).is_ok();
-        let added: Vec<_> = unseen.filter(reaches_steps).cloned().collect();
-        files.extend(added);
+        let mut files = walk(|_| true, true);
+        // A clone also has the files that were added despite `.gitignore`.
+        let unseen = tracked.iter().filter(|path| !files.contains(*path));
+        let wanted: HashSet<PathBuf> =
+            unseen.flat_map(|path| Path::new(path).ancestors()).map(Path::to_owned).collect();
+        files.extend(walk(move |path| wanted.contains(path), false));
         Self { files, tracked }
     }
 
@@ -128,6 +119,18 @@ impl Project {
         }
         found.into_iter().map(str::to_owned).collect()
     }
+}
+
+/// Lists the files that `.longshoreignore` lets through, of the files and directories that `accepts` selects.
+fn walk(accepts: impl Fn(&Path) -> bool + Send + Sync + 'static, obeys_git: bool) -> BTreeSet<String> {
+    let relative = |entry: &DirEntry| entry.path().strip_prefix(".").unwrap_or(entry.path()).to_owned();
+    let is_source = |entry: &DirEntry| SKIPPED_DIRS.iter().all(|name| entry.file_name() != *name);
+    let mut walk = WalkBuilder::new(".");
+    walk.standard_filters(false).git_ignore(obeys_git).git_exclude(obeys_git).require_git(false);
+    walk.add_custom_ignore_filename(IGNORE_FILE)
+        .filter_entry(move |entry| is_source(entry) && accepts(&relative(entry)));
+    let files = walk.build().flatten().filter(|entry| entry.path().is_file());
+    files.filter_map(|entry| relative(&entry).into_os_string().into_string().ok()).collect()
 }
 
 fn tracked_files() -> Vec<String> {

@@ -41,6 +41,12 @@ pub(super) fn recipe(project: &Project) -> Result<Recipe, Failure> {
     let package = project.json("package.json")?;
     let PackageManager { program, install } = package_manager(project, &package)?;
     let builds = INSTALL_SCRIPTS.into_iter().chain(["build"]).filter(|script| has_script(&package, script));
+    let run = |script| match script {
+        // A plain `run` would also start `preinstall`, which may need the network, and `postinstall` a second time.
+        "install" => Some("npm run --ignore-scripts install".to_owned()),
+        "prepublish" if program == "pnpm" => None, // its installation does not run that script
+        _ => Some(format!("{program} run {script}")),
+    };
     let mut cache_files = project.patterns(&MANIFESTS);
     if project.has("binding.gyp") {
         cache_files.extend(project.patterns(&ADDON_SOURCES));
@@ -55,7 +61,7 @@ pub(super) fn recipe(project: &Project) -> Result<Recipe, Failure> {
         image: format!("node:{}", major_version(project, &package)?),
         cache_files,
         install,
-        test: builds.chain(["test"]).map(|script| format!("{program} run {script}")).collect(),
+        test: builds.chain(["test"]).filter_map(run).collect(),
         no_tests: (!has_script(&package, "test")).then_some("package.json has no script `test`"),
         index_variables: &["NPM_CONFIG_REGISTRY", "npm_config_registry", "YARN_NPM_REGISTRY_SERVER"],
         names_index: settings.iter().any(|line| !line.starts_with(';') && line.to_lowercase().contains("registry")),
@@ -70,6 +76,9 @@ fn has_script(package: &Value, name: &str) -> bool {
 
 /// npm installs the other package managers, because Corepack ignores npm's registry and is not part of Node since 25.
 fn package_manager(project: &Project, package: &Value) -> Result<PackageManager, Failure> {
+    let is_npm_locked = project.has("package-lock.json") || project.has("npm-shrinkwrap.json");
+    // A lock file decides, because Corepack adds `packageManager` to projects of any package manager.
+    let is_unlocked = !(is_npm_locked || project.has("pnpm-lock.yaml") || project.has("yarn.lock"));
     // The field looks like `pnpm@9.1.0+sha512.…`.
     let field = package["packageManager"].as_str().unwrap_or_default();
     let pinned = |prefix: &str| field.strip_prefix(prefix)?.split('+').next();
@@ -78,7 +87,9 @@ fn package_manager(project: &Project, package: &Value) -> Result<PackageManager,
         let setup = format!("npm install --global --force {}", in_shell(&release));
         PackageManager { program, install: vec![setup, install.to_owned()] }
     };
-    if project.has("pnpm-lock.yaml") || project.has("pnpm-workspace.yaml") || pinned("pnpm@").is_some() {
+    if project.has("pnpm-lock.yaml")
+        || (is_unlocked && (project.has("pnpm-workspace.yaml") || pinned("pnpm@").is_some()))
+    {
         let lock = project.lines("pnpm-lock.yaml")?;
         let format = lock.iter().find_map(|line| line.strip_prefix("lockfileVersion")).unwrap_or_default();
         let reader = match version_numbers(format)[..] {
@@ -91,7 +102,7 @@ fn package_manager(project: &Project, package: &Value) -> Result<PackageManager,
         return Ok(through_npm("pnpm", release, &format!("pnpm install {frozen}")));
     }
     let has_lock = project.has("yarn.lock");
-    if has_lock || pinned("yarn@").is_some() {
+    if has_lock || (is_unlocked && pinned("yarn@").is_some()) {
         // Since version 2, Yarn has another lock format, another package and other flags.
         let pins_modern = pinned("yarn@").is_some_and(|version| version_numbers(version).first() > Some(&1));
         return Ok(if pins_modern || project.text("yarn.lock")?.contains("__metadata:") {
@@ -106,8 +117,7 @@ fn package_manager(project: &Project, package: &Value) -> Result<PackageManager,
             through_npm("yarn", release, if has_lock { "yarn install --frozen-lockfile" } else { "yarn install" })
         });
     }
-    let is_locked = project.has("package-lock.json") || project.has("npm-shrinkwrap.json");
-    let install = if is_locked { "npm ci" } else { "npm install" };
+    let install = if is_npm_locked { "npm ci" } else { "npm install" };
     Ok(PackageManager { program: "npm", install: vec![install.to_owned()] })
 }
 

@@ -108,18 +108,20 @@ impl<'a> Manifests<'a> {
         let tool = &self.pyproject["tool"];
         let extras = self.extras()?;
         let groups = flags("--group", &keys_for_tests(&self.pyproject["dependency-groups"]));
-        // pip does not read these settings, and would take a member of the workspace from the index.
-        let needs_uv = ["sources", "workspace", "dev-dependencies"].iter().any(|key| !tool["uv"][key].is_null());
-        if self.project.has("uv.lock") || needs_uv {
-            let locked = if self.project.has("uv.lock") { " --locked" } else { "" };
+        let files: Vec<&str> = self.requirements_files.iter().copied().filter(|path| is_for_tests(path)).collect();
+        let uses_poetry = self.project.has("poetry.lock") || tool["poetry"].is_object();
+        let has_lock = self.project.has("uv.lock");
+        if has_lock || (self.needs_uv() && !uses_poetry) {
+            let locked = if has_lock { " --locked" } else { "" };
             let extras = flags("--extra", &extras);
             // `--inexact` keeps pip and uv themselves in the environment. Without `--python`, uv would replace the
             // environment if `.python-version` names another release.
             let sync =
                 format!("uv sync{locked} --all-packages --active --inexact --python {VENV_PYTHON}{extras}{groups}");
-            return Ok(vec!["pip install uv".to_owned(), sync]);
+            let required = (!has_lock && !files.is_empty()).then(|| format!("pip install{}", flags("-r", &files)));
+            return Ok(required.into_iter().chain(["pip install uv".to_owned(), sync]).collect());
         }
-        if self.project.has("poetry.lock") || tool["poetry"].is_object() {
+        if uses_poetry {
             let groups = flags("--with", &keys_for_tests(&tool["poetry"]["group"]));
             // Poetry has its own environment, so that its dependencies do not conflict with the project's.
             return Ok(vec![
@@ -132,7 +134,6 @@ impl<'a> Manifests<'a> {
         if !groups.is_empty() {
             commands.push("pip install 'pip>=25.1'".to_owned()); // the first release with `--group`
         }
-        let files: Vec<&str> = self.requirements_files.iter().copied().filter(|path| is_for_tests(path)).collect();
         let dependencies = flags("-r", &files) + &groups;
         if !dependencies.is_empty() {
             commands.push(format!("pip install{dependencies}"));
@@ -143,6 +144,12 @@ impl<'a> Manifests<'a> {
             commands.push(format!("pip install -e {}", in_shell(&target)));
         }
         Ok(commands)
+    }
+
+    /// Whether the project has settings that pip does not read. pip would take a member of the workspace from the index.
+    fn needs_uv(&self) -> bool {
+        let has = |key: &str| !self.pyproject["tool"]["uv"][key].is_null();
+        has("workspace") || (self.pyproject["project"].is_object() && (has("sources") || has("dev-dependencies")))
     }
 
     fn is_package(&self) -> bool {
