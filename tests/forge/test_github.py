@@ -175,6 +175,23 @@ def test_only_a_writers_pull_request_is_trusted(fleet, github):
         assert fleet.event(view, commit, kind="pull_request")["pull"]["fork"] == (permission == "read")
 
 
+def test_a_commit_that_a_force_push_has_replaced_is_no_strangers(fleet, github):
+    view = fleet.add(github.address, TOKEN)
+    published = next(it for it in PAYLOADS["pull_request"] if it["action"] == "opened")
+    pull, old = published["pull_request"], github.clone.push({"a": "old"}, to="topic")
+    github.clone.git("reset", "--quiet", "--hard", "HEAD~")
+    new = github.clone.push({"a": "new"}, to="topic")
+    github.permissions[pull["user"]["login"]] = "write"
+    # The first description is outdated. Deliveries are processed in order.
+    for number, commit in enumerate([old, new], 1):
+        head, base = pull["base"] | {"ref": "topic", "sha": commit}, pull["base"] | {"ref": "main"}
+        github.pulls[number] = pull | {"number": number, "head": head, "base": base}
+        assert github.deliver("pull_request", published | {"number": number}) == 202
+    assert not fleet.event(view, new, kind="pull_request")["pull"]["fork"]
+    events = fleet.get(f"/v1/repositories/{view['id']}/events").json()["events"]
+    assert [it["commit"] for it in events if it["pull"]] == [new]
+
+
 def test_a_new_base_and_a_merge_group_are_looked_at(fleet, github):
     view = fleet.add(github.address, TOKEN)
     edited = PAYLOADS["pull_request"][0] | {"action": "edited"}
@@ -234,7 +251,7 @@ def test_an_unchanged_list_of_pull_requests_is_not_counted(fleet, github):
     commit = github.clone.commit({"a": ""})
     github.clone.git("push", "--quiet", github.clone.remote, "HEAD:refs/pull/1/head")
     pull = next(it for it in PAYLOADS["pull_request"] if it["action"] == "opened")["pull_request"]
-    github.pulls[1] = pull | {"number": 1, "head": pull["head"] | {"sha": commit}}
+    github.pulls[1] = pull | {"number": 1, "head": pull["head"] | {"sha": commit, "repo": None}}
     fleet.event(view, commit)
 
 

@@ -56,7 +56,11 @@ impl Watcher<'_> {
             ..Trigger::new(EventName::PullRequest, tip.name.clone(), commit.clone())
         };
         let trigger = match if is_object_id(commit) { self.find_commit(commit).await } else { Ok(None) } {
-            Ok(Some(_)) => Trigger { pull: Some(self.judge(pull).await?), ..trigger },
+            Ok(Some(_)) => match self.judge(pull).await? {
+                Some(judged) => Trigger { pull: Some(judged), ..trigger },
+                // The next delivery or poll has the branch's new commit.
+                None => return self.set_tips(Vec::new(), changes).await,
+            },
             // Dismiss the event instead of retrying, so that an oversized commit from an untrusted user cannot block
             // the repository.
             Err(Problem::Git(GitError::TooLarge(reason))) => trigger.dismissed(reason),
@@ -70,7 +74,9 @@ impl Watcher<'_> {
         self.set_tips(vec![tip], changes).await
     }
 
-    async fn judge(&self, pull: &PullRequest) -> Result<Pull, Problem> {
+    /// Returns `None` if the pull request's branch was rewritten or deleted after the Git host had described it. Its
+    /// commit would look like a stranger's.
+    async fn judge(&self, pull: &PullRequest) -> Result<Option<Pull>, Problem> {
         // Fetch the repository's branches even if the pull request comes from a fork, because the mirror may not have
         // the base branch yet.
         let refs = self.fetch().await?;
@@ -78,8 +84,11 @@ impl Watcher<'_> {
             Some(tip) if pull.is_within_repository() => self.upstream.leads_to(&pull.head.commit, tip).await?,
             _ => false,
         };
+        if pull.names_own_branch() && !is_on_own_branch {
+            return Ok(None);
+        }
         let author_may_write = is_on_own_branch && self.upstream.author_may_write(pull).await?;
-        Ok(judge(&Facts {
+        Ok(Some(judge(&Facts {
             number: pull.number,
             author: pull.author(),
             branch: &pull.head.branch,
@@ -87,7 +96,7 @@ impl Watcher<'_> {
             is_on_own_branch,
             author_may_write,
             author_is_known: author_may_write || self.upstream.knows_author(pull).await?,
-        }))
+        })))
     }
 
     /// Withdraws the unapproved events of a pull request that was updated or closed, so that those events never run.

@@ -63,4 +63,10 @@ impl PullRequest {
     pub fn is_within_repository(&self) -> bool {
         self.head.repo.as_ref().zip(self.base.repo.as_ref()).is_some_and(|(head, base)| head.id == base.id)
     }
+
+    /// Whether the Git host says that the commit is on a branch of the repository itself. For a pull request that has
+    /// no branch, Gitea names the pull request's own ref.
+    pub fn names_own_branch(&self) -> bool {
+        self.is_within_repository() && self.head.branch != format!("refs/pull/{}/head", self.number)
+    }
 }
