@@ -1,7 +1,6 @@
 """Trigger filters must match as they do in GitHub Actions. Gitea's implementation of Actions serves as the
 reference."""
 
-import gitea as gitea_module
 import pytest
 from gitea import Gitea, until
 
@@ -21,11 +20,9 @@ TAGS = ["v1.0", "v10.23", "v2.10.3", "3.1", "v1.2.3-rc1", "v1x0", "v1.0+abc", "r
 
 
 @pytest.fixture
-def gitea(monkeypatch):
+def gitea():
     """A Gitea with Actions enabled but no runner, so its workflow runs stay queued."""
-    settings = gitea_module.SETTINGS.replace("[actions]\nENABLED = false", "[actions]\nDEFAULT_ACTIONS_URL = self")
-    monkeypatch.setattr(gitea_module, "SETTINGS", settings)
-    server = Gitea()
+    server = Gitea(actions="DEFAULT_ACTIONS_URL = self")
     yield server
     server.remove()
 
