@@ -2,7 +2,7 @@
 # Tests repositories against a real Gitea, with Chromium, and against GitHub's published API description and webhook
 # examples. Arguments go to pytest. With SCREENSHOTS=DIR it writes pictures of a repository's page there.
 #
-#   test-forge.sh short   the tests that CI runs, with 20 pushes among kills instead of 200
+#   test-forge.sh short   the tests that CI runs
 #
 # Everything runs in a new network namespace: Gitea reaches only its loopback.
 set -euo pipefail
@@ -21,7 +21,6 @@ fi
 
 shift
 ip link set lo up
-export PUSHES=200 GITHUB_PUBLISHED=$cache/github
-if [ "${1:-}" = short ]; then PUSHES=20; fi
+export GITHUB_PUBLISHED=$cache/github
 start_services forge rabbitmq,postgres,docker-1
 pytest_of forge tests/forge "$@" -rP --show-capture stdout --tb short

@@ -7,20 +7,18 @@ import random
 import threading
 import uuid
 
-import pytest
 from fleet import Coordinator, Fleet, pipeline
 from gitea import Gitea, Repository, until
 from harness import ADMIN
 from relay import Relay
 
-PUSHES = int(os.environ["PUSHES"])
+PUSHES = int(os.environ.get("PUSHES") or 200)
 PUSHES_OF_BRANCH = 4
 
 # One process is killed after this many pushes. The coordinators take turns, and every third kill hits Gitea.
 KILL_EVERY = 6
 
 
-@pytest.mark.short
 def test_each_final_commit_has_one_run_and_its_status(tmp_path):
     seed = os.environ.get("SEED") or uuid.uuid4().hex
     print(f"SEED={seed}")

@@ -73,7 +73,6 @@ def run_that_waits(app, commit, step):
     return run_of(until(f"it waits for {step}", status))
 
 
-@pytest.mark.short
 def test_a_commit_says_that_its_run_waits_for_an_approval_and_passes_with_an_allowed_failure(fleet, app):
     steps = [{"run": "false", "allow_failure": True}, {"name": "ship", "needs": ["s"], "approval": True, "run": "true"}]
     commit = app.push({".longshore/ci.yaml": pipeline("push", *steps, statuses="steps")})

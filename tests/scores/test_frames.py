@@ -124,7 +124,13 @@ def test_means_leave_out_the_rows_without_a_score(up):
 
 def test_a_column_gets_a_type_that_changes_no_cell(up):
     rows = [
-        {"gap": 2**53 + 1, "huge": 10**30, "mixed": 2**53 + 1, "loss": 0.5, "lines": "answer=3.10\nscore=1\ntiny=0.00001\nloss=inf"},
+        {
+            "gap": 2**53 + 1,
+            "huge": 10**30,
+            "mixed": 2**53 + 1,
+            "loss": 0.5,
+            "lines": "answer=3.10\nscore=1\ntiny=0.00001\nloss=inf",
+        },
         {"huge": 1, "mixed": 0.5, "loss": float("nan"), "late": [1], "lines": "answer=yes\nscore=nan\ntiny=no"},
     ]
     script = 'echo "$LINES" >>$LONGSHORE_OUTPUT'

@@ -27,8 +27,7 @@ def failing(tool, name="build"):
     return {"name": name, "env": {"LOG": log}, "run": script, "keep_going": True}
 
 
-@pytest.mark.parametrize("tool", CAUSES)
-@pytest.mark.short
+@pytest.mark.parametrize("tool", [pytest.param(it, marks=[pytest.mark.short] * (it == "gcc")) for it in CAUSES])
 def test_the_first_screen_has_the_cause(up, page, tool):
     run = up.submit(tool, [failing(tool)])
     up.settled(run)

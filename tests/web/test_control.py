@@ -61,7 +61,6 @@ def test_on_this_machine_a_flag_approves(tmp_path):
     assert "deploy | built" in here.cli("run", "-", "--approve", "dep*", stdin=text)
 
 
-@pytest.mark.short
 def test_an_allowed_failure_passes_its_run_and_is_retried_only_by_name(up, page):
     steps = [
         {"name": "nightly", "allow_failure": True, "run": f"echo half >/f; {SECOND_TRY}"},

@@ -1,6 +1,5 @@
 """Tests how the web UI handles log lines: wrapping, copying and terminal cursor movements."""
 
-import pytest
 from pictures import picture
 from playwright.sync_api import expect
 
@@ -39,7 +38,6 @@ def test_long_lines_wrap_and_the_end_is_reached(up, page):
     expect(text(page, 1504)).to_be_in_viewport()
 
 
-@pytest.mark.short
 def test_a_selection_is_copied_whole_however_far_it_was_scrolled(up, page):
     opened(up, page, "seq 30000 | sed 's/.*/\x1b[1mline\x1b[0m &/'")
     expect(text(page, 3)).to_have_text("line 3")
