@@ -119,8 +119,8 @@ impl Fleet {
             left.retain(|name| !belongs_to_worker(name) && (running.contains(name) || !failed.contains(name)));
             left
         };
-        poll(Duration::from_millis(100), || async { left().is_empty() }).await;
-        left()
+        // Do not look again after a success: a worker may have just created a short-lived helper container.
+        if poll(Duration::from_millis(100), || async { left().is_empty() }).await { Vec::new() } else { left() }
     }
 
     async fn containers_of_failed_steps(&self, prefix: &str) -> BTreeSet<String> {

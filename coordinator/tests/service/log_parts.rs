@@ -74,12 +74,13 @@ async fn a_sealed_chunk_is_one_part_and_readers_resume_after_any() {
     }
     finish_and_seal(&fleet, &mut worker, &job, &lines).await;
     let store = SqliteStore::open(&fleet.file()).await.unwrap();
+    // The sealing may go on, so only the chunks from before the reading are certain to be sent as they are.
+    let chunks = store.chunks(job.execution, job.attempt).await.unwrap();
     let path = format!("/v1/runs/{run}/logs?step=build");
     let parts = fleet.parts(&path, None).await;
     let expected: Vec<(String, u64)> = (1..=40_000).map(|n| ("build".to_owned(), n)).collect();
     assert!(numbers(&parts) == expected, "each line once, in order");
     assert_eq!(parts.last().unwrap().1, LogPart::End);
-    let chunks = store.chunks(job.execution, job.attempt).await.unwrap();
     let of_chunk = |part: &LogPart, (first, count): (u64, u64)| matches!(part, LogPart::Lines(lines) if (lines.n, lines.lines) == (first, count));
     for (index, chunk) in chunks.iter().enumerate() {
         assert!(of_chunk(&parts[index].1, *chunk), "chunk {index} is sent as it is stored");
