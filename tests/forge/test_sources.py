@@ -133,6 +133,8 @@ def test_each_cached_step_of_a_chain_is_updated_from_its_own_sources(project):
 
 
 def test_siblings_and_rows_share_one_update(project):
+    # The change time tells who wrote a file. The later copy of an exchanged layer would change it too.
+    project.user.env["LONGSHORE_SNAPSHOTS"] = "commit"
     project.run()
     project.write({"a.c": "a2\n"})
     (project.user.home / "rows.jsonl").write_text('{"n": 1}\n{"n": 2}\n{"n": 3}\n')
@@ -147,7 +149,9 @@ def test_siblings_and_rows_share_one_update(project):
 
 def test_a_lost_snapshot_is_made_again_with_the_new_sources(project):
     project.run()
-    shell(f"docker rmi {' '.join(project.snapshots())}", project.folder)
+    [name] = project.snapshots()
+    # An image with an exchanged layer has a suffix.
+    shell(f"docker rmi $(docker images --format '{{{{.Repository}}}}:{{{{.Tag}}}}' '{name}*')", project.folder)
     for text in ("a2", "a1"):
         project.write({"a.c": text + "\n"})
         hits = project.run()
