@@ -16,7 +16,7 @@ use longshore_storage::store::documents::{Document, Kind};
 use longshore_storage::store::log_rows::{RowPlace, Selection, StoredContent, StoredRow};
 use longshore_storage::store::recover::{Counters, JournalRow, OpenLog};
 use longshore_storage::store::row_journal::StoredResult;
-use longshore_storage::store::runs::{Changed, Cursor, RunFilter, RunPhase, RunState};
+use longshore_storage::store::runs::{Changed, Cursor, RunFilter, RunState};
 use longshore_wire::logs::packed::unpack;
 use tokio::time::Instant;
 
@@ -318,21 +318,8 @@ impl Tables {
     }
 
     pub fn list_runs(&self, filter: &RunFilter, limit: u32) -> Vec<RunSummary> {
-        let has_part = |run: &RunSummary, part: &str| {
-            let labels = RunFilter::SEARCHED_LABELS.iter().filter_map(|key| run.labels.get(*key));
-            let part = part.to_ascii_lowercase();
-            labels.chain([&run.name, &run.run.to_string()]).any(|text| text.to_ascii_lowercase().contains(&part))
-        };
-        let matches = |run: &&RunSummary| {
-            filter.tenant.as_ref().is_none_or(|tenant| run.tenant == *tenant)
-                && filter.name.as_ref().is_none_or(|name| run.name == *name)
-                && filter.search.as_ref().is_none_or(|part| has_part(run, part))
-                && filter.state.is_none_or(|state| RunPhase::of(run) == state)
-                && filter.labels.iter().all(|label| run.label_texts().any(|text| text == *label))
-                && filter.without.is_none_or(|key| !run.labels.contains_key(key))
-                && filter.before.is_none_or(|before| Cursor::at(run) < before)
-        };
-        let mut runs: Vec<RunSummary> = self.runs.values().map(|row| &row.summary).filter(matches).cloned().collect();
+        let mut runs: Vec<RunSummary> =
+            self.runs.values().map(|row| &row.summary).filter(|run| filter.matches(run)).cloned().collect();
         runs.sort_by_key(|run| std::cmp::Reverse(Cursor::at(run)));
         runs.truncate(limit as usize);
         runs
