@@ -36,6 +36,11 @@ fn the_runs_of_the_first_release_are_listed_shown_and_replayed() {
     assert!(text(&["why", "last", "fails"]).contains("it failed with exit status 3"));
     let replayed = text(&["replay", "last"]);
     assert!(replayed.contains("released  same  28 entries"), "{replayed}");
+    let id = listed.lines().last().unwrap().split(' ').next().unwrap();
+    for name in [id, &id[..8], &id[id.len() - 8..]] {
+        assert_eq!(text(&["replay", name]), replayed);
+        assert_eq!(text(&["show", name]), shown);
+    }
     assert!(text(&["gc", "--keep", "0s", "--dry-run"]).contains("would delete 1 run"));
 }
 

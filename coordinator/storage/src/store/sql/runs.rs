@@ -38,13 +38,17 @@ impl SqlStore {
             let like = |query: &mut QueryBuilder<Db>, before: &str, column: &str, start: String| {
                 query.push(format!("{before} lower({column}) LIKE ")).push_bind(start + &part).push(" ESCAPE '!'");
             };
-            like(&mut query, " AND (", "name", String::new());
-            like(&mut query, " OR", "run", String::new());
-            query.push(" OR run IN (SELECT run FROM labels WHERE FALSE");
-            for key in RunFilter::SEARCHED_LABELS {
-                like(&mut query, " OR", "label", format!("{key}="));
+            like(&mut query, " AND (", "run", String::new());
+            // Before format 4, only the ids can be searched.
+            if self.has_migration("service").await? {
+                like(&mut query, " OR", "name", String::new());
+                query.push(" OR run IN (SELECT run FROM labels WHERE FALSE");
+                for key in RunFilter::SEARCHED_LABELS {
+                    like(&mut query, " OR", "label", format!("{key}="));
+                }
+                query.push(")");
             }
-            query.push("))");
+            query.push(")");
         }
         if let Some(state) = state {
             query.push(" AND state = ").push_bind(state.word());
