@@ -52,7 +52,7 @@ fails_as_planned() {
 # shows_the_run CLIENT
 shows_the_run() {
     prints released "$1" ls
-    prints 'failed\{3\}' "$1" show last
+    prints 'failed\{3\}|exit code 3' "$1" show last
     prints 'last words' "$1" logs last fails
     prints 'exit status 3' "$1" why last fails
 }
@@ -93,8 +93,28 @@ fleet_is_upgraded() {
     fails_as_planned "$old" submit "$pipeline" --watch
 }
 
+# older_leader_continues ARGUMENTS...: today's standby migrates the tables, in which the leader then stores its runs.
+older_leader_continues() {
+    local box port
+    start_fleet "$state" "$old" "$old" "$@"
+    port=$(free_port)
+    "$new" coordinator --listen "127.0.0.1:$port" --state "$state/coordinator" "$@" >"$state/standby.log" 2>&1 &
+    fleet=($! "${fleet[@]}")
+    await 60 "the standby" curl --silent --fail "http://127.0.0.1:$port/healthz"
+    fails_as_planned "$old" submit "$pipeline" --watch
+    box=$("$old" sandbox create longshore-test/busybox:latest --network none)
+    "$old" sandbox rm "$box"
+    await 60 "the sandbox's end" prints 'sandbox .*cancelled' "$old" ls
+    stop_fleet
+
+    start_fleet "$state" "$new" "$new" "$@"
+    prints '"longshore.sandbox"' "$new" --output json ls --sandboxes
+    prints released "$new" ls
+    fails prints '"longshore.sandbox"' "$new" --output json ls
+}
+
 on_postgres() {
-    local database=released_${release//./_}
+    local database=$1_${release//./_}
     psql --quiet "$LONGSHORE_TEST_POSTGRES" --command "CREATE DATABASE $database"
     "$@" --database "${LONGSHORE_TEST_POSTGRES%/*}/$database"
 }
@@ -165,6 +185,8 @@ for release in "${releases[@]}"; do
     check "$release: its worker and client work with today's coordinator" with_new_state works_with_todays_coordinator
     check "$release: today's fleet continues with the state of its own, in SQLite" with_new_state fleet_is_upgraded
     check "$release: the same in Postgres" with_new_state on_postgres fleet_is_upgraded
+    [[ $release == 0.[12].0 ]] || check "$release: its leader continues beside today's standby" \
+        with_new_state on_postgres older_leader_continues
     check "$release: its local runs open" with_new_state local_runs_open
     [ "$release" = 0.1.0 ] || check "$release: today's \`up\` has its runs and tokens" with_new_state up_is_upgraded
     [ "$release" = 0.1.0 ] || check "$release: snapshots move between its worker and today's" \

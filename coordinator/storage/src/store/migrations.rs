@@ -25,6 +25,7 @@ pub(super) const POSTGRES: &[(&str, &str)] = &[
     ("service", include_str!("../../migrations/postgres/0004_service.sql")),
     ("results", include_str!("../../migrations/postgres/0005_results.sql")),
     ("sandbox runs", include_str!("../../migrations/postgres/0006_sandbox_runs.sql")),
+    ("older leader", include_str!("../../migrations/postgres/0007_older_leader.sql")),
 ];
 
 pub(super) fn migrator(steps: &'static [(&str, &str)]) -> Migrator {

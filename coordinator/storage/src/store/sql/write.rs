@@ -90,7 +90,7 @@ async fn write_views(batch: &Batch, to: &mut Connection) -> Result<(), StoreErro
         to,
         "INSERT INTO runs (run, submitted_at_ms, tenant, pipeline_hash, done, change, summary, name, state, sandbox) ",
         " ON CONFLICT (run) DO UPDATE SET done = excluded.done, change = excluded.change, summary = excluded.summary, \
-         state = excluded.state, sandbox = excluded.sandbox",
+         state = excluded.state",
         &batch.runs,
         |mut values, row| {
             let summary = &row.summary;
