@@ -25,7 +25,7 @@ def test_a_dockerfile_becomes_a_template_whose_steps_are_cached(create, tmp_path
 
 
 def test_a_build_that_fails_says_why(fleet):
-    with pytest.raises(BuildException, match=r"step 1 of the build: failed\{7\}"):
+    with pytest.raises(BuildException, match=r"step 1 of the build: exit code 7"):
         build(Template().from_image(BASE).run_cmd("exit 7"))
 
 

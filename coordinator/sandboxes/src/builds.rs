@@ -6,9 +6,9 @@ use longshore_core::view::{RunOutcome, StepView};
 use longshore_documents::random;
 use longshore_documents::sandboxes::{Container, StartCommand, read_pages};
 use longshore_pipeline::{Blob, PlannedStep};
+use longshore_protocol::RunId;
 use longshore_protocol::features::Sandbox;
 use longshore_protocol::process::wall_ms;
-use longshore_protocol::{Outcome, RunId};
 use longshore_service::ServiceError;
 use longshore_service::blobs::Incoming;
 use longshore_service::caller::Caller;
@@ -17,6 +17,7 @@ use longshore_storage::logs::reader::LogReader;
 use longshore_storage::store::documents::{Collection, DocumentChanges, Kind};
 use longshore_storage::store::log_rows::Selection;
 use longshore_supervisor::calls::Settings;
+use longshore_wire::format;
 use longshore_wire::logs::event::{LogEvent, LogLine};
 use serde::{Deserialize, Serialize};
 
@@ -404,7 +405,7 @@ impl Sandboxes {
 
 fn failure(run: RunId, steps: &[StepView]) -> BuildState {
     let failed = steps.iter().find(|step| step.outcome.as_ref().is_some_and(|it| !it.is_passed()));
-    let outcome = failed.and_then(|step| step.outcome.as_ref()).map(Outcome::to_string).unwrap_or_default();
+    let outcome = failed.and_then(|step| step.outcome.as_ref()).map(format::outcome).unwrap_or_default();
     // Strip a suffix such as `-user` from the step's name, because the SDKs expect only the instruction's number.
     let step = failed.and_then(|step| step.step.as_str().split('-').next()).unwrap_or(LAST_STEP).to_owned();
     let reason = format!("step {step} of the build: {outcome}; `longshore logs {}` prints its log", run.short());
