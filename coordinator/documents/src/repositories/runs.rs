@@ -20,7 +20,7 @@ impl Collection for RunNumbers {
 }
 
 /// Which pipelines are failing on a repository's default branch.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BranchVerdict {
     branch: String,
     /// By the kind of event and the file. A passing push does not fix a failing schedule.
@@ -28,7 +28,7 @@ pub struct BranchVerdict {
 }
 
 /// A pipeline's newest result.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Newest {
     order: u64,
     is_red: bool,
@@ -40,17 +40,17 @@ struct Newest {
 impl BranchVerdict {
     /// Records the result of a run whose event has this order. Returns whether the pipeline has changed its colour.
     pub fn record(&mut self, branch: &str, event: &str, file: &str, order: u64, is_red: bool) -> bool {
-        self.set(branch, format!("{event} {file}"), Newest { order, is_red, has_error: false })
+        self.set(branch, key_of(event, file), Newest { order, is_red, has_error: false })
     }
 
     /// Records what an event says about the files that got no run. Returns those that have changed their colour, each
     /// with its errors if it is red now.
     pub fn record_files(&mut self, branch: &str, trigger: &Trigger) -> Vec<(String, Option<String>)> {
-        let prefix = format!("{} ", trigger.event.word());
+        let event = trigger.event.word();
         let order = trigger.order;
         let mut turned = Vec::new();
         for Started { file, run, messages } in &trigger.started {
-            let key = format!("{prefix}{file}");
+            let key = key_of(event, file);
             if run.is_some() {
                 // That run decides whether the pipeline is green again.
                 self.pipelines.entry(key).and_modify(|newest| newest.has_error &= order < newest.order);
@@ -59,10 +59,11 @@ impl BranchVerdict {
             }
         }
         // A repaired file needs no run if it is not for this event, and a deleted one neither.
+        let prefix = key_of(event, "");
         let had_error = self.pipelines.iter().filter(|(_, it)| it.has_error && trigger.files_checked);
         let had_error: Vec<_> = had_error.filter_map(|(key, _)| key.strip_prefix(&prefix)).map(str::to_owned).collect();
         for file in had_error.into_iter().filter(|file| trigger.started.iter().all(|it| it.file != *file)) {
-            if self.record(branch, trigger.event.word(), &file, order, false) {
+            if self.record(branch, event, &file, order, false) {
                 turned.push((file, None));
             }
         }
@@ -71,7 +72,7 @@ impl BranchVerdict {
 
     /// Whether a file could not run for the last such event on the trigger's branch.
     pub fn has_error(&self, trigger: &Trigger, file: &str) -> bool {
-        let newest = self.pipelines.get(&format!("{} {file}", trigger.event.word()));
+        let newest = self.pipelines.get(&key_of(trigger.event.word(), file));
         trigger.branch() == Some(&self.branch) && newest.is_some_and(|newest| newest.has_error)
     }
 
@@ -83,6 +84,10 @@ impl BranchVerdict {
         // The run of an older commit may end later, or be retried.
         result.order >= newest.order && std::mem::replace(newest, result).is_red != newest.is_red
     }
+}
+
+fn key_of(event: &str, file: &str) -> String {
+    format!("{event} {file}")
 }
 
 /// The verdicts, by repository id.

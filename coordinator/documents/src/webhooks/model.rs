@@ -114,7 +114,7 @@ pub struct Payload {
 pub struct PipelineFile {
     /// The file's name in `.longshore/`.
     pub name: String,
-    /// One line for each error. A repaired file has none.
+    /// The file's errors, one on each line. A repaired file has none.
     pub errors: Option<String>,
     /// The labels that a run of the file would have, such as its repository, branch and commit.
     pub labels: BTreeMap<String, String>,

@@ -71,8 +71,13 @@ async fn of_files(store: &dyn Store, documents: &mut DocumentChanges) -> Result<
         let Some(mut verdict) = verdict_for(store, documents, &id, trigger.event.word(), branch).await? else {
             continue;
         };
+        let before = verdict.clone();
+        let turned = verdict.record_files(branch, &trigger);
+        if verdict == before {
+            continue;
+        }
         let Some(stored) = read::<StoredRepositories>(store, documents, &id).await? else { continue };
-        for (name, errors) in verdict.record_files(branch, &trigger) {
+        for (name, errors) in turned {
             turns.push(FileTurn {
                 event: turn(errors.is_some()),
                 tenant: stored.repository.tenant.clone(),
