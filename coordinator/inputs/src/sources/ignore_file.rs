@@ -13,7 +13,8 @@ use walkdir::DirEntry;
 
 use super::directory::Directory;
 
-pub(super) const IGNORE_FILE: &str = ".longshoreignore";
+/// The name of the file that lists what a source directory leaves out.
+pub const IGNORE_FILE: &str = ".longshoreignore";
 
 /// An ignore file cannot be used.
 #[derive(Debug, thiserror::Error)]

@@ -14,11 +14,12 @@ use std::fs;
 use std::path::Path;
 
 use clap::ValueEnum as _;
+use longshore_inputs::sources::IGNORE_FILE;
 use longshore_wire::repositories::PIPELINES_DIR;
 use serde_json::json;
 
 use self::languages::Recipe;
-use self::project::{IGNORE_FILE, Project};
+use self::project::Project;
 use crate::cli::{InitArgs, Language, Output};
 use crate::failure::Failure;
 use crate::render::{json, screen};

@@ -5,12 +5,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use ignore::{DirEntry, WalkBuilder};
+use longshore_inputs::sources::IGNORE_FILE;
 use longshore_protocol::encoding::{SAVE_AS_UTF8, decode};
 use serde_json::Value;
 
 use crate::failure::Failure;
-
-pub(super) const IGNORE_FILE: &str = ".longshoreignore";
 
 /// These directories hold no sources, even if no `.gitignore` says so.
 const SKIPPED_DIRS: [&str; 6] = [".git", "node_modules", "target", ".venv", "venv", ".tox"];
