@@ -14,12 +14,12 @@ mib=$((1 << 20))
 
 submit() { longshore submit "$root/tests/kernel/$1.yaml"; }
 
-# ends_with CODE: waits for the last run and checks its exit code. No step may have a second attempt, which would hide a
-# fault in the first.
+# ends_with CODE [RUN]: waits for a run, by default the last, and checks its exit code. No step may have a second
+# attempt, which would hide a fault in the first.
 ends_with() {
-    local rc=0
-    timeout 600 longshore watch last || rc=$?
-    longshore --output json show last | tee "$dir/run.json"
+    local rc=0 run=${2:-last}
+    timeout 600 longshore watch "$run" || rc=$?
+    longshore --output json show "$run" | tee "$dir/run.json"
     [ $rc = "$1" ]
     jq --exit-status 'all(.steps[]; (.attempts | length) == 1 and (.remakes | length) == 0)' "$dir/run.json"
 }
@@ -135,7 +135,7 @@ compose() {
     longshore sandbox exec "$id-web" -- wget -qO- http://guest:7420/readyz
     [ "$(longshore sandbox exec "$id-web" -- cat /proc/self/attr/current)" = 'docker-default (enforce)' ]
     longshore sandbox rm "$id"
-    ends_with 130
+    ends_with 130 "$(longshore --output json ls --sandboxes --limit 1 | jq --raw-output .run)"
 }
 
 secret() {
