@@ -75,7 +75,9 @@ def test_a_pool_scales_by_the_wait_of_its_steps_and_not_by_busy_workers(install,
 
         worker = node.start_worker()
         until(lambda: ask(url, 'longshore_pool_slots{pool="default",state="busy"}') == [1])
-        until(lambda: wait() == [0])
+        # At 0, KEDA would remove the worker under the running step.
+        until(lambda: wait() == [0.001])
+        assert wait("other") == [0]
 
         short = client.submit({"run": "true"})
         until(asks_for_more)
