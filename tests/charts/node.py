@@ -194,6 +194,7 @@ class Pod:
     def mounts(self) -> list[dict]:
         mounts = [
             {"type": "proc", "source": "proc", "destination": "/proc"},
+            {"type": "sysfs", "source": "sysfs", "destination": "/sys", "options": ["ro"]},
             {"type": "tmpfs", "source": "tmpfs", "destination": "/dev", "options": ["mode=755"]},
             bind(Path(os.environ["LONGSHORE_BINARY"]).resolve(), "/usr/local/bin/longshore", "ro"),
             bind(self.node.hosts, "/etc/hosts", "ro"),

@@ -60,7 +60,12 @@ impl Overlay {
             // The kernel lists an option only if it differs from the default.
             let is_on = match self.features.iter().find(|option| option.starts_with(feature)) {
                 Some(option) => option.ends_with("=on"),
-                None => fs::read_to_string(format!("/sys/module/overlay/parameters/{feature}"))?.trim() != "N",
+                None => {
+                    let path = format!("/sys/module/overlay/parameters/{feature}");
+                    let default =
+                        fs::read_to_string(&path).map_err(|error| io::Error::other(format!("{path}: {error}")))?;
+                    default.trim() != "N"
+                }
             };
             if is_on {
                 return Err(io::Error::other(format!("overlayfs has `{feature}` turned on")));
