@@ -13,7 +13,7 @@ use strum::VariantArray;
 
 use crate::capacity::Capacity;
 
-/// One thing that a worker can do.
+/// One thing that a worker can do. INVARIANT: the variants are in the order of their releases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, VariantArray)]
 #[serde(rename_all = "snake_case")]
 pub enum Capability {
@@ -108,6 +108,11 @@ impl Capabilities {
     /// queue, which 0.1.0 workers do not read.
     pub fn of_second_queue() -> Self {
         [Capability::Transfers, Capability::Features].into_iter().collect()
+    }
+
+    /// The capabilities that version 0.3.0 knows.
+    pub fn of_third_release() -> Self {
+        Capability::VARIANTS.iter().copied().take_while(|it| *it != Capability::SourceUpdates).collect()
     }
 
     /// Returns the set with `capability` added if `is_wanted`.

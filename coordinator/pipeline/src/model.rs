@@ -264,7 +264,8 @@ impl Pipeline {
     /// Whether the pipeline uses a feature that a coordinator of 0.3.0 would ignore or misread.
     pub fn is_beyond_third_release(&self) -> bool {
         self.steps.iter().filter_map(|step| step.for_each.as_deref()).any(ForEach::is_beyond_third_release)
-            || self.steps.iter().any(|step| step.spec.features.pull.is_some() || step.spec.features.split.is_some())
+            || self.steps.iter().any(|step| step.only_files().is_some())
+            || !Capabilities::of_third_release().covers(self.needs())
     }
 
     /// Whether the pipeline uses keys added in 0.3.0 that only the coordinator needs to understand.

@@ -79,3 +79,18 @@ fn a_wrong_case_report_approval_or_secret_is_refused_at_its_line() {
         );
     }
 }
+
+#[test]
+fn keys_that_the_third_release_would_ignore_are_recognized() {
+    for (keys, is_beyond) in [
+        ("run: x, sudo: true, fresh: true, reports: {junit: a.xml}", false),
+        ("run: x, docker: true", true),
+        ("run: x, pull: always", true),
+        ("run: x $@, split: {parts: 2, list: ls}", true),
+        ("run: x, sources: [{path: ., target: /s}], cache: {files: [a], only_files: true}", true),
+        ("from: a, push: {to: 'r.io/a:1'}", true),
+    ] {
+        let file = format!("name: p\ndefaults: {{image: i}}\nsteps: [{{name: a, run: x}}, {{name: b, {keys}}}]");
+        assert_eq!(plan(&file).is_beyond_third_release(), is_beyond, "{keys}");
+    }
+}
