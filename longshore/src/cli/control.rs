@@ -58,7 +58,7 @@ pub(crate) struct RepeatArgs {
     /// Follow the new run until it finishes, and exit with its code
     #[arg(long)]
     pub(crate) watch: bool,
-    /// Run cached steps too, and replace their results
+    /// Pull images again, run cached steps too, and replace their results
     #[arg(long)]
     pub(crate) no_cache: bool,
     #[command(flatten)]

@@ -265,7 +265,7 @@ pub(crate) struct WorkerArgs {
     #[arg(long, env = "LONGSHORE_OUTPUTS_BYTES_MAX", value_name = "SIZE", value_parser = size_bytes)]
     pub(crate) outputs_bytes_max: Option<u64>,
 
-    /// Allow privileged services; anyone who may submit to this pool then has root access to this host
+    /// Allow privileged services and `docker: true`; anyone who may submit to this pool then is root on this host
     #[arg(long, env = "LONGSHORE_ALLOW_PRIVILEGED", value_parser = super::switch)]
     pub(crate) allow_privileged: bool,
 

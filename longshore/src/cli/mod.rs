@@ -201,7 +201,7 @@ pub(crate) struct GrantArgs {
     #[arg(long, env = "LONGSHORE_SECRETS_FILE", value_name = "FILE", value_parser = clap::builder::OsStringValueParser::new().map(PathBuf::from))]
     pub(crate) secrets_file: Option<PathBuf>,
 
-    /// Allow privileged services, which have root access to the Docker host
+    /// Allow privileged services and `docker: true`, which have root access to the Docker host
     #[arg(long, env = "LONGSHORE_ALLOW_PRIVILEGED", value_parser = switch)]
     pub(crate) allow_privileged: bool,
 
@@ -232,7 +232,7 @@ pub(crate) struct RunArgs {
     #[arg(long)]
     pub(crate) name: Option<String>,
 
-    /// Run cached steps too, and replace their results
+    /// Pull images again, run cached steps too, and replace their results
     #[arg(long)]
     pub(crate) no_cache: bool,
 
@@ -288,7 +288,7 @@ pub(crate) struct SubmitArgs {
     #[arg(long, value_name = "UUID")]
     pub(crate) run_id: Option<RunId>,
 
-    /// Run cached steps too, and replace their results
+    /// Pull images again, run cached steps too, and replace their results
     #[arg(long)]
     pub(crate) no_cache: bool,
 

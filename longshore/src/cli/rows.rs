@@ -93,7 +93,7 @@ pub(crate) struct BatchArgs {
     #[command(flatten)]
     pub(crate) select: SelectArgs,
 
-    /// Cache the results of rows that pass, and do not run identical rows again
+    /// Cache the results of passed and failed rows, and do not run identical rows again
     #[arg(long)]
     pub(crate) cache: bool,
 

@@ -35,7 +35,7 @@ pub(crate) struct UpArgs {
     #[arg(long, env = "LONGSHORE_DOCKER", value_name = "ADDRESS")]
     pub(crate) docker: Option<String>,
 
-    /// Allow privileged services; anyone who may submit then has root access to the Docker host
+    /// Allow privileged services and `docker: true`; anyone who may submit then is root on the Docker host
     #[arg(long, env = "LONGSHORE_ALLOW_PRIVILEGED", value_parser = super::switch)]
     pub(crate) allow_privileged: bool,
 
