@@ -60,6 +60,18 @@ def test_a_list_that_fails_or_is_empty_fails_the_run(up, tmp_path, script):
     assert "`split.list`" in up.cli("logs", view["run"])
 
 
+@pytest.mark.parametrize(("second", "outcome"), [("c b a a", "passed"), ("b c", "failed")])
+def test_all_parts_must_list_the_same_names(up, tmp_path, second, outcome):
+    # Without `a`, the second part takes `c` too, and no part takes `b`.
+    script = f"case $LONGSHORE_STEP in *=1]) set a b c ;; *) set {second} ;; esac; printf '%s\\n' $*"
+    test = {"name": "test", "user": "1000", "split": {"parts": 2, "list": script}, "run": 'echo "$@"'}
+    (tmp_path / "p.json").write_text(pipeline("lists", [test, {"name": "next", "from": "test", "run": "true"}]))
+    view = up.settled(up.cli("submit", str(tmp_path / "p.json")).strip())
+    assert view["outcome"] == outcome
+    assert ("may have run in no part" in json.dumps(view)) == (outcome == "failed")
+    assert "same" in up.cli("replay", view["run"])
+
+
 def test_2000_uneven_tests_of_pytest_run_once_each_in_four_even_parts(up, tmp_path, with_pytest):
     seed = random.randrange(1 << 32)
     print("seed", seed)

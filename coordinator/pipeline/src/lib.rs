@@ -67,7 +67,7 @@ pub use actions_workflow::{WorkflowJob, workflow_jobs};
 pub use deferred::{Axis, ComputedMatrix, Deferred, Known, Part, Template};
 pub use diagnostic::{Diagnostic, PipelineErrors};
 pub use features::pull::pull_policy;
-pub use features::split::PART;
+pub use features::split::without_part;
 pub use file::json_schema;
 pub use json_members::{json_items, json_members};
 pub use labels::{check_labels, label_value};

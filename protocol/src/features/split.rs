@@ -26,4 +26,7 @@ pub struct Split {
 impl Split {
     /// The file in `durations`, which is unpacked into the container's root directory.
     pub const DURATIONS_FILE: &str = ".longshore-durations";
+
+    /// The output value in which a part reports the checksum of the names that it has listed.
+    pub const CHECKSUM_VALUE: &str = "split_list";
 }

@@ -19,6 +19,8 @@ pub(super) struct Share<'a> {
     /// How many different names the list has, and how many of them have no duration.
     pub(super) listed: usize,
     pub(super) unknown: usize,
+    /// The checksum of the whole list's set of names.
+    pub(super) checksum: u64,
 }
 
 /// Gives each test, the longest first, to the part with the least work. `part` counts from 1.
@@ -28,15 +30,26 @@ pub(super) fn share<'a>(listed: &[&'a str], measured: &[Measured], part: usize, 
     let mean = known.values().sum::<u128>().checked_div(known.len() as u128).unwrap_or(1);
     let longest_first: BTreeSet<_> =
         names.iter().map(|name| (Reverse(*known.get(name).unwrap_or(&mean)), *name)).collect();
-    let mut loads: BTreeSet<(u128, usize)> = (1..=parts).map(|part| (0, part)).collect();
+    let mut loads = vec![0_u128; parts];
     let mut own = BTreeSet::new();
     for (Reverse(ms), name) in longest_first {
-        let Some((load, lightest)) = loads.pop_first() else { break };
-        loads.insert((load + ms, lightest));
-        own.extend((lightest == part).then_some(name));
+        let Some((load, lightest)) = loads.iter_mut().zip(1..).min() else { break };
+        *load += ms;
+        own.extend((part == lightest).then_some(name));
     }
     let in_order = listed.iter().copied().filter(|name| own.remove(name));
-    Share { names: in_order.collect(), listed: names.len(), unknown: names.len() - known.len() }
+    Share {
+        names: in_order.collect(),
+        listed: names.len(),
+        unknown: names.len() - known.len(),
+        checksum: checksum(&names),
+    }
+}
+
+/// FNV-1a. The standard library's hasher may differ between the versions of two workers.
+fn checksum(names: &BTreeSet<&str>) -> u64 {
+    let bytes = names.iter().flat_map(|name| name.bytes().chain([b'\n']));
+    bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
 /// Adds each measured test to the most specific name that covers it: the test itself, its class, file or package.

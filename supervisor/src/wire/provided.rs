@@ -67,6 +67,10 @@ pub struct SplitOrder {
     pub containing: String,
     /// The path of a JSON list with the suite, name and milliseconds of each earlier test.
     pub durations: Option<String>,
+    /// The environment variable with the path of the step's output values.
+    pub values_variable: String,
+    /// The name of the output value that gets the list's checksum.
+    pub checksum_value: String,
 }
 
 impl SplitOrder {

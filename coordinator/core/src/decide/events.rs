@@ -317,6 +317,8 @@ impl Core {
         let mut result = result.clone();
         if let Some((stage, reason)) = fault {
             result.outcome = Outcome::infra(stage, reason);
+        } else if let Some(error) = super::split::disagreement(run, key.step, &result) {
+            result.outcome = error;
         }
         self.end_attempt(key, End::Finished(result), now, out);
         self.close_complete_log(key, now, out);

@@ -6,7 +6,7 @@
 //! queues after each entry, and `next` looks at every step that changed, until nothing is left to decide.
 //!
 //! `evaluate` looks at the results that a ready step uses, `approval` lets it wait for a person, `secrets` says which
-//! worker may read which secrets (P29).
+//! worker may read which secrets (P29). `split` checks that the parts of a step have listed the same tests.
 //!
 //! `fill_queues` chooses which step is dispatched next, `placement` where a step can run, `room` where it fits, and
 //! `dispatch` writes the job. `settle` retries, settles and skips. `rebuild` restores lost files (P20), `logs` closes
@@ -48,6 +48,7 @@ mod scarce_images;
 mod secrets;
 mod settle;
 mod sources;
+mod split;
 mod spread;
 mod transfers;
 

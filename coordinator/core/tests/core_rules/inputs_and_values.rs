@@ -127,3 +127,22 @@ fn p25_the_child_of_a_step_that_a_retry_gave_other_inputs_runs_again() {
         test = core.retry(run, &[]);
     }
 }
+
+#[test]
+fn parts_that_have_listed_different_tests_do_not_both_pass() {
+    for (matrix, checksums, expected) in
+        [("[1]", &["a", "b"][..], RunOutcome::Failed), ("[1, 2]", &["a", "a", "b", "b"], RunOutcome::Passed)]
+    {
+        let mut core = TestCore::new();
+        core.join_newest("a", 4);
+        let (run, submitted) = core.submit_file(&format!(
+            "steps:
+            - {{name: test, run: x $@, matrix: {{v: {matrix}}}, split: {{parts: 2, list: ls}}}}"
+        ));
+        for ((_, job), checksum) in submitted.jobs().iter().zip(checksums) {
+            assert!(job.spec.features.values);
+            core.hand_out(job, Outcome::Passed, outputs("", &[("split_list", checksum)]));
+        }
+        assert_eq!(core.run_outcome(run), Some(expected));
+    }
+}

@@ -1,5 +1,6 @@
 //! `split`: runs a step as several parts, each with its share of a list of tests.
 
+use longshore_protocol::StepName;
 use longshore_protocol::features::Split;
 use longshore_protocol::job::Command;
 use schemars::JsonSchema;
@@ -13,7 +14,7 @@ use crate::reader::Reader;
 use crate::syntax::tree::Node;
 
 /// The matrix value that tells a step's parts apart.
-pub const PART: &str = "part";
+pub(crate) const PART: &str = "part";
 
 /// The keys that a step with `split` cannot have, each with a hint. A cached part could come from another division than
 /// the other parts. The other keys leave no command to extend.
@@ -86,18 +87,31 @@ pub(crate) fn read(
 /// Refuses a command with which the parts would not run exactly the listed tests.
 fn passes_tests_on(command: &Command) -> Check {
     let problem = match command {
-        Command::Script { script, .. } if !["$@", "$*", "${@", "${*"].iter().any(|it| script.contains(it)) => {
-            "every part would run all tests: pass \"$@\", which has the part's share, to the test runner"
-        }
+        Command::Script { script, .. } => return uses_its_arguments(script),
         Command::Argv(words) if words.iter().any(|word| word == "$@") => {
             "remove `$@` from `command`: a part's tests are appended to it"
         }
         Command::Argv(words) if ends_with_script(words) => {
             "the shell in `command` would lose a part's first test; put the script under `run`, with \"$@\""
         }
-        Command::Script { .. } | Command::Argv(_) => return Ok(()),
+        Command::Argv(_) => return Ok(()),
     };
     Err(problem.to_owned())
+}
+
+fn uses_its_arguments(script: &str) -> Check {
+    let code: String = script.split_inclusive('\n').filter(|line| !line.trim_start().starts_with('#')).collect();
+    let has_arguments = |code: &str| ["$@", "$*", "${@", "${*"].iter().any(|it| code.contains(it));
+    if !has_arguments(&code) {
+        return Err(
+            "every part would run all tests: pass \"$@\", which has the part's share, to the test runner".into()
+        );
+    }
+    // A filter that matches nothing passes in many runners. With `IFS`, the names are joined on purpose.
+    if !code.contains("IFS=") && !has_arguments(&code.replace("\"$*\"", "").replace("\"${*}\"", "")) {
+        return Err("\"$*\" joins a part's tests into one name, which matches no test; write \"$@\"".into());
+    }
+    Ok(())
 }
 
 /// A shell takes the first word after its script as `$0`, which is not in `$@`.
@@ -110,4 +124,13 @@ pub(crate) fn check(split: &Split) -> Check {
         return Err(format!("`split` has no part {} of {}", split.part, split.parts));
     }
     limits::command(&Command::Argv(split.list.iter().chain([&split.containing]).cloned().collect()))
+}
+
+/// The name that a step would have without `split`. INVARIANT: all parts of a step get the same.
+pub fn without_part(step: &StepName) -> String {
+    match step.as_str().rsplit_once(&format!(",{PART}=")) {
+        Some((others, _)) => format!("{others}]"),
+        None if step.as_str().contains(&format!("[{PART}=")) => step.base().to_owned(),
+        None => step.to_string(),
+    }
 }

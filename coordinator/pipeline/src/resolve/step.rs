@@ -43,7 +43,8 @@ impl Resolver<'_> {
         for spec in instances.iter_mut().map(|instance| &mut instance.spec) {
             let argv = spec.command.argv();
             let mentions = |variable| argv.iter().any(|word| word.contains(variable));
-            spec.features.values = has_readers || self.has_rows || mentions(VALUES_VARIABLE);
+            spec.features.values =
+                has_readers || self.has_rows || spec.features.split.is_some() || mentions(VALUES_VARIABLE);
             spec.features.summary = mentions(SUMMARY_VARIABLE);
         }
         instances

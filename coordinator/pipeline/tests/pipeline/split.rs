@@ -120,6 +120,12 @@ fn a_command_that_would_lose_tests_is_refused() {
     {
         assert!(errors(&file(&format!("{SPLIT}, command: {command}"))).contains(words), "{command}");
     }
+    for script in ["x $*", "echo \"$*\"; x \"$@\"", "IFS='|'; go test -run \"$*\""] {
+        plan(&file(&format!("{SPLIT}, run: {script:?}")));
+    }
+    for (script, words) in [("cargo test \"$*\"", "into one name"), ("# x \"$@\"\nx", "all tests")] {
+        assert!(errors(&file(&format!("{SPLIT}, run: {script:?}"))).contains(words), "{script}");
+    }
     let templated = format!("split: {{parts: 2, list: ls, containing: '${{{{ run.name }}}}'}}, {RUN}");
     assert!(errors(&file(&templated)).contains("as it is written"));
 }

@@ -5,9 +5,9 @@ use std::io;
 
 use futures_util::stream;
 use longshore_core::view::StepView;
-use longshore_pipeline::{PART, Pipeline};
+use longshore_pipeline::{Pipeline, without_part};
+use longshore_protocol::Outcome;
 use longshore_protocol::features::{OutputFiles, Split, TestCase};
-use longshore_protocol::{Outcome, StepName};
 use longshore_storage::blobs::BlobKind;
 use longshore_storage::store::runs::RunFilter;
 use longshore_wire::repositories::labels::REPOSITORY;
@@ -92,13 +92,4 @@ fn packed(durations: &Durations) -> io::Result<Vec<u8>> {
     let mut tar = tar::Builder::new(Vec::new());
     tar.append_data(&mut header, Split::DURATIONS_FILE, &json[..])?;
     tar.into_inner()
-}
-
-/// The name that a step would have without `split`. INVARIANT: all parts of a step get the same.
-fn without_part(step: &StepName) -> String {
-    match step.as_str().rsplit_once(&format!(",{PART}=")) {
-        Some((others, _)) => format!("{others}]"),
-        None if step.as_str().contains(&format!("[{PART}=")) => step.base().to_owned(),
-        None => step.to_string(),
-    }
 }
