@@ -60,12 +60,7 @@ impl Overlay {
             // The kernel lists an option only if it differs from the default.
             let is_on = match self.features.iter().find(|option| option.starts_with(feature)) {
                 Some(option) => option.ends_with("=on"),
-                None => {
-                    let path = format!("/sys/module/overlay/parameters/{feature}");
-                    let default =
-                        fs::read_to_string(&path).map_err(|error| io::Error::other(format!("{path}: {error}")))?;
-                    default.trim() != "N"
-                }
+                None => is_on_by_default(feature)?,
             };
             if is_on {
                 return Err(io::Error::other(format!("overlayfs has `{feature}` turned on")));
@@ -145,6 +140,12 @@ impl Overlay {
         let features = features.map(str::to_owned).collect();
         (!lower.is_empty()).then(|| Self { upper: upper.to_owned(), lower, is_rootless, features })
     }
+}
+
+fn is_on_by_default(feature: &str) -> io::Result<bool> {
+    let path = format!("/sys/module/overlay/parameters/{feature}");
+    let default = fs::read_to_string(&path).map_err(|error| io::Error::other(format!("{path}: {error}")))?;
+    Ok(default.trim() != "N")
 }
 
 /// Whether this process has `CAP_SYS_ADMIN` in the host's user namespace.
