@@ -5,7 +5,7 @@ use longshore_protocol::Outcome;
 use longshore_protocol::event::AttemptResult;
 use longshore_protocol::features::Split;
 
-use crate::state::Run;
+use crate::state::{Run, Stage};
 
 /// Returns an error for a part that has passed with another list than an earlier part. Shares of different lists can
 /// leave a test out, so the two must not both pass.
@@ -18,7 +18,10 @@ pub(super) fn disagreement(run: &Run, step: usize, result: &AttemptResult) -> Op
     let name = &run.planned(step).name;
     let whole = without_part(name);
     let has_another_list = |other: &usize| {
-        let result = run.steps[*other].attempts.last().and_then(|attempt| attempt.result());
+        let other = &run.steps[*other];
+        // A part that waits for the user's retry still has its earlier result.
+        let attempt = other.attempts.last().filter(|_| other.stage == Stage::Ended || other.has_passed());
+        let result = attempt.and_then(|attempt| attempt.result());
         result.and_then(passed_with).is_some_and(|theirs| theirs != checksum)
     };
     let instances = run.users_steps().filter(|other| run.planned(*other).name.base() == name.base());
@@ -26,7 +29,7 @@ pub(super) fn disagreement(run: &Run, step: usize, result: &AttemptResult) -> Op
     let other = differing.find(|other| without_part(other) == whole)?;
     let reason = format!(
         "`split.list` printed other names here than in {other}, so some tests may have run in no part; \
-         list files if the names of tests vary, or leave out other lines with `split.containing`"
+         list files if the names of tests vary, and start a new run, because a retry keeps the parts that passed"
     );
     Some(Outcome::Error { reason })
 }
