@@ -7,7 +7,7 @@ from pathlib import Path
 
 import requests
 from chart import value_set
-from conftest import Client, free_port
+from conftest import BUSYBOX, Client, free_port
 from node import TIMEOUT_S, Pod, until
 
 
@@ -83,6 +83,12 @@ def test_a_pool_scales_by_the_wait_of_its_steps_and_not_by_busy_workers(install,
         until(asks_for_more)
         client.run("cancel", long)
         client.run("watch", short)
+        until(lambda: wait() == [0])
+
+        # A sandbox, such as that of an Actions job, holds no slot.
+        box = client.run("sandbox", "create", BUSYBOX, "--network", "none").strip()
+        until(lambda: ask(url, 'longshore_pool_slots{pool="default",state="busy"}') == [0] and wait() == [0.001])
+        client.run("sandbox", "rm", box)
         until(lambda: wait() == [0])
 
         # Without a leader the waiting time is unknown. That must not look like an idle pool.

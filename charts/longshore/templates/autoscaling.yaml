@@ -55,10 +55,10 @@ spec:
       metadata:
         serverAddress: {{ quote $prometheus.url }}
         # A pool has no series before its first worker or step, which counts as 0. Without a leader the result is empty.
-        # KEDA removes the last worker only at 0, so a running step counts as a wait of one millisecond.
+        # KEDA removes the last worker only at 0, so a running step or sandbox counts as a wait of one millisecond.
         query: >-
           max(longshore_pool_oldest_wait_seconds{ {{- $selector }},pool={{ quote $pool.name }}}
-          or 0.001 * (longshore_pool_slots{ {{- $selector }},pool={{ quote $pool.name }},state="busy"} > bool 0)
+          or 0.001 * max(longshore_pool_running{ {{- $selector }},pool={{ quote $pool.name }}} > bool 0)
           or 0 * longshore_leader{ {{- $selector }}})
           and max(longshore_leader{ {{- $selector }}}) == 1
         threshold: {{ int $scaling.waitSeconds | quote }}

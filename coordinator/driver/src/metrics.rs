@@ -63,6 +63,11 @@ pub const METRICS: &[MetricDoc] = &[
         &[("pool", &[])],
     ),
     gauge(
+        "longshore_pool_running",
+        "Steps and sandboxes, including spares, on the live workers of each pool.",
+        &[("pool", &[])],
+    ),
+    gauge(
         "longshore_pool_slots",
         "Slots on the live workers of each pool. A slot runs one step at a time.",
         &[("pool", &[]), ("state", &["free", "busy"])],

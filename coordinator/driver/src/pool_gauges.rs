@@ -17,17 +17,26 @@ const WITHOUT_WORKERS_MAX: usize = 100;
 #[derive(Default)]
 pub(crate) struct PoolGauges(BTreeSet<PoolName>);
 
+/// The sums over a pool's live workers.
+#[derive(Clone, Copy, Default)]
+struct Load {
+    slots_free: u32,
+    slots_busy: u32,
+    running: usize,
+}
+
 impl PoolGauges {
     pub(crate) fn update(&mut self, workers: &[WorkerView], oldest: &BTreeMap<&PoolName, Millis>, now: Millis) {
-        let mut slots: BTreeMap<&PoolName, (u32, u32)> = BTreeMap::new();
+        let mut loads: BTreeMap<&PoolName, Load> = BTreeMap::new();
         for worker in workers {
-            let (free, busy) = slots.entry(&worker.pool).or_default();
+            let load = loads.entry(&worker.pool).or_default();
             if worker.alive {
-                *free += worker.slots_free;
-                *busy += worker.slots.saturating_sub(worker.slots_free);
+                load.slots_free += worker.slots_free;
+                load.slots_busy += worker.slots.saturating_sub(worker.slots_free);
+                load.running += worker.running.unwrap_or(0) as usize + worker.sandboxes.map_or(0, usize::from);
             }
         }
-        for &pool in slots.keys() {
+        for &pool in loads.keys() {
             if self.0.insert(pool.clone()) {
                 // Register the series early, because a rate does not count what happened before the first scrape of its
                 // series.
@@ -36,14 +45,13 @@ impl PoolGauges {
             }
         }
         for &pool in oldest.keys() {
-            if self.0.len() < slots.len() + WITHOUT_WORKERS_MAX {
+            if self.0.len() < loads.len() + WITHOUT_WORKERS_MAX {
                 self.0.insert(pool.clone());
             }
         }
         for pool in &self.0 {
             let waited = oldest.get(pool).map_or(0, |since| now.saturating_sub(*since));
-            let (free, busy) = slots.get(pool).copied().unwrap_or_default();
-            set(pool, waited, free, busy);
+            set(pool, waited, loads.get(pool).copied().unwrap_or_default());
         }
     }
 }
@@ -51,14 +59,15 @@ impl PoolGauges {
 impl Drop for PoolGauges {
     fn drop(&mut self) {
         for pool in &self.0 {
-            set(pool, 0, 0, 0);
+            set(pool, 0, Load::default());
         }
     }
 }
 
-fn set(pool: &PoolName, waited: Millis, free: u32, busy: u32) {
+fn set(pool: &PoolName, waited: Millis, load: Load) {
     metrics::gauge!("longshore_pool_oldest_wait_seconds", "pool" => pool.to_string()).set(seconds(waited));
-    for (state, slots) in [("free", free), ("busy", busy)] {
+    metrics::gauge!("longshore_pool_running", "pool" => pool.to_string()).set(load.running as f64);
+    for (state, slots) in [("free", load.slots_free), ("busy", load.slots_busy)] {
         metrics::gauge!("longshore_pool_slots", "pool" => pool.to_string(), "state" => state).set(slots);
     }
 }
