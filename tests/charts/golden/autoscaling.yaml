@@ -619,8 +619,8 @@ spec:
     metadata:
       serverAddress: https://prometheus.example.com
       query: max(longshore_pool_oldest_wait_seconds{namespace="default",pod=~"fleet-longshore-coordinator-[0-9]+",pool="default"}
-        or 0.001 * max(longshore_pool_running{namespace="default",pod=~"fleet-longshore-coordinator-[0-9]+",pool="default"} >
-        bool 0) or 0 * longshore_leader{namespace="default",pod=~"fleet-longshore-coordinator-[0-9]+"}) and max(longshore_leader{namespace="default",pod=~"fleet-longshore-coordinator-[0-9]+"})
+        or 0.001 * max(longshore_pool_running{namespace="default",pod=~"fleet-longshore-coordinator-[0-9]+",pool="default"}
+        > bool 0) or 0 * longshore_leader{namespace="default",pod=~"fleet-longshore-coordinator-[0-9]+"}) and max(longshore_leader{namespace="default",pod=~"fleet-longshore-coordinator-[0-9]+"})
         == 1
       threshold: '30'
       ignoreNullValues: 'false'
@@ -668,8 +668,8 @@ spec:
     metadata:
       serverAddress: https://prometheus.example.com
       query: max(longshore_pool_oldest_wait_seconds{namespace="default",pod=~"fleet-longshore-coordinator-[0-9]+",pool="gpu"}
-        or 0.001 * max(longshore_pool_running{namespace="default",pod=~"fleet-longshore-coordinator-[0-9]+",pool="gpu"} > bool
-        0) or 0 * longshore_leader{namespace="default",pod=~"fleet-longshore-coordinator-[0-9]+"}) and max(longshore_leader{namespace="default",pod=~"fleet-longshore-coordinator-[0-9]+"})
+        or 0.001 * max(longshore_pool_running{namespace="default",pod=~"fleet-longshore-coordinator-[0-9]+",pool="gpu"} >
+        bool 0) or 0 * longshore_leader{namespace="default",pod=~"fleet-longshore-coordinator-[0-9]+"}) and max(longshore_leader{namespace="default",pod=~"fleet-longshore-coordinator-[0-9]+"})
         == 1
       threshold: '120'
       ignoreNullValues: 'false'
