@@ -28,7 +28,9 @@ class Proxy:
         self.is_released = threading.Event()
         self.pattern = pattern
 
-    def release(self):
+    def release(self, hangs_up=False):
+        """With `hangs_up`, a held call loses its connection instead of getting its answer."""
+        self.hangs_up = hangs_up
         self.is_released.set()
 
     def server_close(self):
@@ -72,6 +74,8 @@ class Connection(BaseRequestHandler):
                 if self.holds and self.answered_bytes >= self.server.passed_bytes:
                     self.server.has_held.set()
                     self.server.is_released.wait()
+                    if self.server.hangs_up:
+                        break
                     self.holds = False
                 self.answered_bytes += len(data)
                 self.request.sendall(data)

@@ -179,14 +179,15 @@ def test_no_step_sees_the_layers_of_half_a_pull(user, store, worker):
 
 
 @pytest.mark.parametrize("store", STORES)
-def test_no_step_sees_the_layers_of_half_a_load(user, store):
+@pytest.mark.parametrize("snapshots", ["auto", "commit"])
+def test_no_step_sees_the_layers_of_half_a_load(user, store, snapshots):
     # Nothing can hold the Engine between two layers of a load, so the second one takes long to unpack.
     many = "touch /begun; mkdir /many; cd /many; seq 15000 | xargs touch"
     # With a mount the step gets a container of its own, and so a layer of its own.
     slow = {"name": "slow", "from": "parent", "pool": "far"} | with_cache("any", many)
     parent, child = PARENT | {"pool": "far"}, CHILD | {"pool": "default"}
     with own_host(user, store, inodes=100_000) as host:
-        host.start_worker()
+        host.start_worker("--snapshots", snapshots)
         user.run({"run": "true"})
         user.worker(ADMIN, "--pool", "far", "--slots", "1")
         user.ok("submit", user.file(parent, slow, child | {"from": "slow"}))
@@ -195,8 +196,9 @@ def test_no_step_sees_the_layers_of_half_a_load(user, store):
         assert host.sizes("numbers") == [0]
         user.ok("cancel", "last")
 
-        host.start_worker()
-        if store == "containerd":
+        host.start_worker("--snapshots", snapshots)
+        # Only `docker load` leaves layers behind that containerd would use again.
+        if store == "containerd" and snapshots == "commit":
             assert_refused(user.run(parent, child))
             end_leases(host)
         user.ok("submit", "--watch", user.file(parent, child))
@@ -300,8 +302,7 @@ def test_a_remote_worker_does_not_finish_a_commit_after_the_cut(user):
         host.start_worker(engine=f"unix://{proxy.server_address}", remote=True)
         user.ok("submit", user.file(PARENT, CHILD))
         assert proxy.has_held.wait(TIMEOUT_S)
-        proxy.pattern = b"no call"
-        host.cut_power()
+        host.cut_power(while_off=lambda: proxy.release(hangs_up=True))
         user.ok("watch", "last")
         assert len(steps(user)["parent"]["attempts"]) == 2
 
