@@ -102,7 +102,7 @@ older_leader_continues() {
     fleet=($! "${fleet[@]}")
     await 60 "the standby" curl --silent --fail "http://127.0.0.1:$port/healthz"
     fails_as_planned "$old" submit "$pipeline" --watch
-    box=$("$old" sandbox create longshore-test/busybox:latest --network none)
+    box=$("$old" sandbox create longshore-test/sandbox:latest --network none)
     "$old" sandbox rm "$box"
     await 60 "the sandbox's end" prints 'sandbox .*cancelled' "$old" ls
     stop_fleet
@@ -179,6 +179,7 @@ version=$("$new" --version | cut -d' ' -f2)
 load_env "$dir/services/env"
 export DOCKER_HOST=$LONGSHORE_TEST_DOCKER_1
 "$root/scripts/base-image.sh" test
+"$root/scripts/base-image.sh" sandbox longshore-test/sandbox:latest
 
 for release in "${releases[@]}"; do
     old=$target/released/${commits[$release]}
