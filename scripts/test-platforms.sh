@@ -69,6 +69,8 @@ as_root rm -rf --one-file-system "$dir"
 mkdir -p "$dir"
 case ${1:-} in idle | costs) "$1" ;; esac
 binary=$(test_binary)
+# The newer Debian does not see a LONGSHORE_TEST_BINARY outside the checkout.
+cp "$binary" "$dir/longshore"
 build_programs >"$dir/programs"
 cargo test --locked --quiet --package longshore-tests --lib the_actor_is_built >/dev/null
 "$root/scripts/base-image.sh" debian-cc-files
@@ -77,7 +79,7 @@ debian_source zlib >/dev/null
 rc=0
 printf 'Debian\tEngine\tRabbitMQ\tstore\tsuite\tpassed\tfailed\tseconds\timages left\tcontainers left\n' >"$dir/table"
 for suite in "${suites[@]}"; do
-    run_on "$suite" platform-suites.sh "$binary" || rc=1
+    run_on "$suite" platform-suites.sh "$dir/longshore" || rc=1
 done
 expand -t 8,16,26,38,55,63,71,80,93 "$dir/table"
 [ "$rc" = 0 ] || die "failed; the logs are in $dir"
