@@ -8,7 +8,7 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as 
 use std::path::Path;
 
 use longshore_supervisor::wire::{
-    CacheMount, CannotStart, Fault, PRIVATE_DIR, ROW_PATH, SUMMARY_PATH, StartCommand, VALUES_PATH,
+    CHECKSUM_PATH, CacheMount, CannotStart, Fault, PRIVATE_DIR, ROW_PATH, SUMMARY_PATH, StartCommand, VALUES_PATH,
 };
 use rustix::fs::{AtFlags, FlockOperation, flock, symlinkat, unlinkat};
 use rustix::io::Errno;
@@ -44,7 +44,8 @@ impl Provided {
                 Err(error) => return Err(cannot(None, Fault::Container, format!("the cache {}: {error}", cache.path))),
             }
         }
-        for path in [start.values.then_some(VALUES_PATH), start.summary.then_some(SUMMARY_PATH)].into_iter().flatten() {
+        let files = [(start.values, VALUES_PATH), (start.summary, SUMMARY_PATH), (start.checksum, CHECKSUM_PATH)];
+        for (_, path) in files.into_iter().filter(|(is_wanted, _)| *is_wanted) {
             // The files are world-writable, because a script may switch users.
             let failed = |error| cannot(None, Fault::Container, format!("{path}: {error}"));
             let file = create(Path::new(path), owner).map_err(failed)?;

@@ -64,7 +64,8 @@ def test_a_list_that_fails_or_is_empty_fails_the_run(up, tmp_path, script):
 def test_all_parts_must_list_the_same_names(up, tmp_path, second, outcome):
     # Without `a`, the second part takes `c` too, and no part takes `b`.
     script = f"case $LONGSHORE_STEP in *=1]) set a b c ;; *) set {second} ;; esac; printf '%s\\n' $*"
-    test = {"name": "test", "user": "1000", "split": {"parts": 2, "list": script}, "run": 'echo "$@"'}
+    overwrites_its_values = 'echo "ran=$@" >$LONGSHORE_OUTPUT'
+    test = {"name": "test", "user": "1000", "split": {"parts": 2, "list": script}, "run": overwrites_its_values}
     (tmp_path / "p.json").write_text(pipeline("lists", [test, {"name": "next", "from": "test", "run": "true"}]))
     view = up.settled(up.cli("submit", str(tmp_path / "p.json")).strip())
     assert view["outcome"] == outcome

@@ -2,12 +2,11 @@
 
 mod balance;
 
-use std::fs::File;
-use std::io::{ErrorKind, Write as _};
+use std::io::ErrorKind;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, ExitCode, Stdio};
 
-use longshore_supervisor::wire::SplitOrder;
+use longshore_supervisor::wire::{CHECKSUM_PATH, SplitOrder};
 
 use self::balance::Share;
 
@@ -20,7 +19,7 @@ pub(crate) fn run(arguments: &[String]) -> ExitCode {
 
 fn run_share(arguments: &[String]) -> Result<(), String> {
     let (order, own) = arguments.split_first().ok_or("usage: split ORDER COMMAND...")?;
-    let SplitOrder { part, parts, list, containing, durations, values_variable, checksum_value } =
+    let SplitOrder { part, parts, list, containing, durations } =
         serde_json::from_str(order).map_err(|error| error.to_string())?;
     // A part that went on without the durations would disagree with the others.
     let read = |path| Ok::<Vec<_>, std::io::Error>(serde_json::from_slice(&std::fs::read(path)?)?);
@@ -39,9 +38,7 @@ fn run_share(arguments: &[String]) -> Result<(), String> {
     let Share { names, listed, unknown, checksum } =
         balance::share(&listed, &measured.unwrap_or_default(), part.into(), parts.into());
     // The coordinator compares the checksums of all parts.
-    let values = File::options().append(true).open(std::env::var_os(&values_variable).unwrap_or_default());
-    let written = values.and_then(|mut file| writeln!(file, "{checksum_value}={checksum:016x}"));
-    written.map_err(|error| format!("cannot append to ${values_variable}: {error}"))?;
+    std::fs::write(CHECKSUM_PATH, format!("{checksum:016x}")).map_err(|error| format!("{CHECKSUM_PATH}: {error}"))?;
     eprintln!(
         "longshore: part {part} of {parts} runs {} of {listed} tests; {unknown} have no known duration",
         names.len()

@@ -42,8 +42,8 @@ pub use contents::{Contents, EXIT_PLACEHOLDER, MARKER, SparseFile};
 pub use guards::{Guards, Hit, KEY_BYTES, KEY_FILE, PROBE_FILES, PROXY_PORT, PROXY_SOCKET};
 pub use open::{OPEN_SOCKET, Open, Opened, ToOpen};
 pub use provided::{
-    CacheMount, HOST_CA_FILE, MOUNTED_AT, OPERATOR_CA_FILE, PRIVATE_DIR, ROW_PATH, SUMMARY_PATH, Secret, SplitOrder,
-    VALUES_PATH,
+    CHECKSUM_PATH, CacheMount, HOST_CA_FILE, MOUNTED_AT, OPERATOR_CA_FILE, PRIVATE_DIR, ROW_PATH, SUMMARY_PATH, Secret,
+    SplitOrder, VALUES_PATH,
 };
 pub use undo::{FileTime, ORIGINALS_FILE, Original, Undo};
 
@@ -166,6 +166,9 @@ pub struct StartCommand {
     /// Whether the command gets an empty file at [`SUMMARY_PATH`]. A supervisor of 0.1.0 ignores this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub summary: bool,
+    /// Whether the command gets an empty file at [`CHECKSUM_PATH`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub checksum: bool,
     /// The data row to write to [`ROW_PATH`]. An older supervisor would ignore this field, but never receives it.
     /// Containers are reused only within one run, and a run with rows uses only workers that support rows (P28).
     #[serde(default, skip_serializing_if = "Option::is_none")]

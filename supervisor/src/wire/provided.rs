@@ -17,6 +17,10 @@ pub const VALUES_PATH: &str = "/dev/longshore-step/values";
 /// The file to which a command appends its summary.
 pub const SUMMARY_PATH: &str = "/dev/longshore-step/summary";
 
+/// The file to which a part of a step with `split` writes the checksum of its list of tests. It is apart from the
+/// values, because the step's command may overwrite those.
+pub const CHECKSUM_PATH: &str = "/dev/longshore-step/checksum";
+
 /// The file with the data row that a command processes.
 pub const ROW_PATH: &str = "/dev/longshore-step/row";
 
@@ -67,10 +71,6 @@ pub struct SplitOrder {
     pub containing: String,
     /// The path of a JSON list with the suite, name and milliseconds of each earlier test.
     pub durations: Option<String>,
-    /// The environment variable with the path of the step's output values.
-    pub values_variable: String,
-    /// The name of the output value that gets the list's checksum.
-    pub checksum_value: String,
 }
 
 impl SplitOrder {

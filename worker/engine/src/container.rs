@@ -8,7 +8,7 @@ use longshore_protocol::features::{Member, Shape};
 use longshore_protocol::job::{Network, Resources};
 use longshore_protocol::output::Offsets;
 use longshore_protocol::{Fence, WorkerId};
-use longshore_supervisor::wire::{CacheMount, ROW_PATH, SUMMARY_PATH, Secret, VALUES_PATH};
+use longshore_supervisor::wire::{CHECKSUM_PATH, CacheMount, ROW_PATH, SUMMARY_PATH, Secret, VALUES_PATH};
 
 use super::error::EngineError;
 use super::running::Running;
@@ -162,6 +162,8 @@ pub struct Provided {
     pub values: bool,
     /// Whether the command gets an empty, world-writable [`StepFile::Summary`].
     pub summary: bool,
+    /// Needs a supervisor. Whether the command gets an empty [`StepFile::Checksum`].
+    pub checksum: bool,
     /// The data set row that the command processes. It is written to a world-readable file at
     /// [`row_path`](Self::row_path).
     pub row: Option<String>,
@@ -195,6 +197,8 @@ pub enum StepFile {
     Values,
     /// The step's summary, `$LONGSHORE_SUMMARY`.
     Summary,
+    /// The checksum of the tests that a part of a step with `split` has listed. Only a supervisor writes this file.
+    Checksum,
 }
 
 impl StepFile {
@@ -206,6 +210,7 @@ impl StepFile {
             (Self::Values, false) => "/.longshore-values",
             (Self::Summary, true) => SUMMARY_PATH,
             (Self::Summary, false) => "/.longshore-summary",
+            (Self::Checksum, _) => CHECKSUM_PATH,
         }
     }
 }

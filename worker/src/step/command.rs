@@ -47,9 +47,7 @@ pub(crate) fn of(fence: &Fence, spec: &StepSpec, entrypoint: &Entrypoint, env: V
 fn of_part(split: &Split, command: &Command) -> Vec<String> {
     let Split { part, parts, list, containing, durations } = split.clone();
     let durations = durations.map(|_| format!("/{}", Split::DURATIONS_FILE));
-    let values_variable = VALUES_VARIABLE.to_owned();
-    let checksum_value = Split::CHECKSUM_VALUE.to_owned();
-    let order = SplitOrder { part, parts, list, containing, durations, values_variable, checksum_value };
+    let order = SplitOrder { part, parts, list, containing, durations };
     let mut argv = [order.wrapper(), command.argv()].concat();
     if let Command::Script { shell, .. } = command {
         // A shell takes the first argument after its script as `$0`.

@@ -138,6 +138,7 @@ fn run_of(image: &ImageDefaults, command: &CommandSpec, proxies: &ProxyEnvironme
         secrets: command.provided.secrets.clone(),
         values: command.provided.values,
         summary: command.provided.summary,
+        checksum: command.provided.checksum,
         row: command.provided.row.clone(),
         caches: command.provided.caches.clone(),
         unmounted: command.provided.unmounted.clone(),

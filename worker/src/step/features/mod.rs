@@ -79,6 +79,7 @@ pub(super) fn command_of<E: Engine>(context: &Context<E>, task: &Task) -> Comman
             secrets,
             values,
             summary,
+            checksum: spec.features.split.is_some(),
             row: None,
             caches: caches::mounts(&task.job),
             unmounted,

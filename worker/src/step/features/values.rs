@@ -13,25 +13,31 @@ use std::collections::BTreeMap;
 use futures_util::FutureExt as _;
 use longshore_engine::{Engine, StepFile};
 use longshore_protocol::encoding::decode;
-use longshore_protocol::features::{UNSCORED_VALUE, VALUES_BYTES_MAX, VALUES_VARIABLE};
+use longshore_protocol::features::{Split, UNSCORED_VALUE, VALUES_BYTES_MAX, VALUES_VARIABLE};
 
 use super::problem::Problem;
 use crate::state::context::Context;
 use crate::step::task::{End, Task, in_time};
+
+/// The checksum of a part's list of tests has 64 bits, as hexadecimal digits.
+const CHECKSUM_BYTES: usize = 16;
 
 pub(super) async fn read<E: Engine>(context: &Context<E>, task: &Task) -> Result<BTreeMap<String, String>, Problem> {
     if !task.job.spec.features.values {
         return Ok(BTreeMap::new());
     }
     let refused = |why: String| Problem::Values(format!("the file ${VALUES_VARIABLE} is refused: {why}"));
-    let read = || context.engine.read_file(task.workspace.container(), StepFile::Values, VALUES_BYTES_MAX);
-    let file = context.retrying("read_values", read).await;
-    let Some(file) = file.map_err(Problem::infra)? else {
+    let Some(file) = read_file(context, task, StepFile::Values, VALUES_BYTES_MAX).await? else {
         return Err(refused(format!("it has more than {VALUES_BYTES_MAX} bytes; hand out large data with `outputs`")));
     };
     let is_row = task.job.spec.features.row.is_some();
     let values = parse(&file).or_else(|why| only_unscored(&file).filter(|_| is_row).ok_or(why));
-    let values = values.map_err(refused)?;
+    let mut values = values.map_err(refused)?;
+    if task.job.spec.features.split.is_some() {
+        let checksum = read_file(context, task, StepFile::Checksum, CHECKSUM_BYTES).await?;
+        let checksum = checksum.and_then(|bytes| String::from_utf8(bytes).ok()).filter(|text| !text.is_empty());
+        values.extend(checksum.map(|checksum| (Split::CHECKSUM_VALUE.to_owned(), checksum)));
+    }
     let masker = task.masker();
     match values.iter().find(|(key, value)| masker.finds(format!("{key}={value}").as_bytes())) {
         Some((key, _)) => {
@@ -39,6 +45,16 @@ pub(super) async fn read<E: Engine>(context: &Context<E>, task: &Task) -> Result
         }
         None => Ok(values),
     }
+}
+
+async fn read_file<E: Engine>(
+    context: &Context<E>,
+    task: &Task,
+    file: StepFile,
+    bytes_max: usize,
+) -> Result<Option<Vec<u8>>, Problem> {
+    let read = || context.engine.read_file(task.workspace.container(), file, bytes_max);
+    context.retrying("read_values", read).await.map_err(Problem::infra)
 }
 
 /// P9: waits until the step's output values fit within the size limit for results that the coordinator has not
