@@ -43,6 +43,18 @@ def test_a_step_that_fails_on_a_full_disk_is_retried(user, mode):
         assert user.run({"run": "echo No space left on device; false"}).outcome() == "failed"
 
 
+def test_a_step_that_fills_the_disk_and_cleans_up_is_retried(user):
+    with own_host(user) as host:
+        user.worker(ADMIN, "--docker", host.engine, "--slots", "1")
+        with (host.disk.path / "others").open("w") as others:
+            os.posix_fallocate(others.fileno(), 0, shutil.disk_usage(host.disk.path).free - 80_000_000)
+        # The disk is full for a fraction of the usual interval between checks.
+        command = f"{FILL['bytes']} || {{ usleep 25000; rm zeros; exit 1; }}"
+        for _ in range(5):
+            run = user.run({"run": f"[ $LONGSHORE_ATTEMPT != 1 ] || {command}"})
+            assert "no free bytes or inodes" in run.steps["s"]["attempts"][0]["outcome"].get("reason", "")
+
+
 def test_a_step_that_takes_nearly_all_inodes_is_ended(user):
     with own_host(user, inodes=60_000) as host:
         user.worker(ADMIN, "--docker", host.engine, "--slots", "1")

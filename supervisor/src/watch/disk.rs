@@ -31,6 +31,10 @@ const MEASURE_EVERY_MS: u64 = 30_000;
 /// The time limit for the final measurement, during which the supervisor does nothing else.
 const LAST_MEASURING_MS_MAX: u64 = 5_000;
 
+/// Upper bounds on how fast a command can use up a disk's bytes and inodes, by writing into the page cache.
+const BYTES_PER_MS_MAX: u64 = 4 << 20;
+const FILES_PER_MS_MAX: u64 = 200;
+
 pub(super) struct Disk {
     limit: Option<u64>,
     began: SystemTime,
@@ -40,6 +44,8 @@ pub(super) struct Disk {
     lacks_inodes: bool,
     /// Whether any check has found a disk on which writes fail.
     was_exhausted: bool,
+    /// How soon after the last check a disk could be full.
+    ms_until_full: u64,
     /// The total number of free inodes on the monitored disks at the last check.
     free_inodes: u64,
     /// An upper bound on the number of files that the command has created.
@@ -68,6 +74,7 @@ impl Disk {
             is_nearly_full: false,
             lacks_inodes: false,
             was_exhausted: false,
+            ms_until_full: u64::MAX,
             free_inodes: 0,
             files_bound: 0,
             bound: 0,
@@ -75,12 +82,14 @@ impl Disk {
             not_before_ms: 0,
             not_after_ms,
         };
-        // Read the initial free space now only if the command has a disk limit. Otherwise it can wait for the first
-        // periodic check, which saves the work for short commands.
-        if limit.is_some() {
-            disk.ask_disks();
-        }
+        disk.ask_disks();
         disk
+    }
+
+    /// How soon the disks must be checked again. A program whose write fails often deletes its file at once, so a full
+    /// disk is seen only by a check that comes while the disk fills up.
+    pub(super) fn ms_until_full(&self) -> u64 {
+        if self.was_exhausted { u64::MAX } else { self.ms_until_full.max(1) }
     }
 
     pub(super) fn is_measuring(&self) -> bool {
@@ -151,6 +160,7 @@ impl Disk {
     fn ask_disks(&mut self) {
         self.is_nearly_full = false;
         self.lacks_inodes = false;
+        self.ms_until_full = u64::MAX;
         let inodes_before = std::mem::take(&mut self.free_inodes);
         for (place, before) in &mut self.places {
             let Ok(disk) = rustix::fs::statvfs(place.as_str()) else { continue };
@@ -162,6 +172,14 @@ impl Disk {
             self.lacks_inodes |= disk.f_ffree < (disk.f_files / 50).min(RESERVE_INODES_MAX);
             self.free_inodes = self.free_inodes.saturating_add(disk.f_ffree);
             self.was_exhausted |= is_out_of_bytes(available, all) || is_out_of_inodes(disk.f_ffree, disk.f_files);
+            // A file system that does not count its bytes or inodes reports a total of zero.
+            for (total, left_ms) in
+                [(all, available / BYTES_PER_MS_MAX), (disk.f_files, disk.f_ffree / FILES_PER_MS_MAX)]
+            {
+                if total > 0 {
+                    self.ms_until_full = self.ms_until_full.min(left_ms);
+                }
+            }
         }
         self.files_bound = self.files_bound.saturating_add(inodes_before.saturating_sub(self.free_inodes));
     }

@@ -10,7 +10,7 @@ use longshore_supervisor::wire::{Hit, StartCommand};
 use self::disk::Disk;
 use crate::cgroup::{Counts, Groups};
 
-/// The time between two checks. Each costs a `statfs`.
+/// The time between two checks, unless a disk is about to be full. Each costs a `statfs`.
 const LOOK_MS: u64 = 100;
 
 /// How many throttled periods of 100 ms count as hitting the CPU limit. The threshold is above 1 because every command
@@ -31,7 +31,8 @@ impl Watch {
         let before = groups.counts();
         let disk = Disk::begin(start);
         let processes_max = start.guards.processes;
-        Self { before, disk, processes_max, look_at_ms: now_ms + LOOK_MS, hit: Hit::default() }
+        let look_at_ms = now_ms + disk.ms_until_full().min(LOOK_MS);
+        Self { before, disk, processes_max, look_at_ms, hit: Hit::default() }
     }
 
     /// The time at which [`must_kill`](Self::must_kill) should be called next.
@@ -43,8 +44,8 @@ impl Watch {
     /// most.
     pub(crate) fn must_kill(&mut self, now_ms: u64) -> bool {
         if now_ms >= self.look_at_ms {
-            self.look_at_ms = now_ms + LOOK_MS;
             self.disk.look(now_ms);
+            self.look_at_ms = now_ms + self.disk.ms_until_full().min(LOOK_MS);
             self.hit.pids |= self.processes_max.is_some_and(|max| processes() > max as usize);
         }
         self.disk.measure_some(&mut self.hit);
