@@ -15,10 +15,8 @@ def test_a_report_that_the_parent_left_does_not_count(tmp_path, request, flags):
     fleet = Longshore(tmp_path)
     request.addfinalizer(fleet.stop)
     fleet.coordinator().worker(ADMIN, *flags)
-    # Without a supervisor, times have whole seconds.
-    first = f"{WRITE}; touch -t 202001010000 /junit.xml" if flags else WRITE
     ended = fleet.run(
-        {"name": "parent", "run": first} | REPORTS,
+        {"name": "parent", "run": WRITE} | REPORTS,
         {"name": "again", "from": "parent", "run": WRITE} | REPORTS,
         {"name": "chain", "from": "again", "run": "true"} | REPORTS,
         {"name": "crashes", "from": "chain", "run": "false", "fresh": True} | REPORTS,

@@ -2,6 +2,7 @@
 
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use longshore_engine::{Engine, Extract, Extracted};
 use longshore_protocol::InfraStage;
@@ -17,6 +18,10 @@ use crate::step::task::{End, Task, in_time};
 
 /// The maximum number of files whose problems are listed in the log. A wrong pattern may match thousands.
 const NAMED_MAX: usize = 10;
+
+/// The Engine's archives give file times in whole seconds. So without a supervisor, a step waits this long if it has
+/// inherited a report. Otherwise an equal report that the step writes could get the same time, and be left out.
+const ENGINE_TIME_RESOLUTION: Duration = Duration::from_secs(1);
 
 /// Records which test reports earlier steps have left in the container, so that they are not counted for this step. A
 /// read error is ignored here, because [`upload`] reports it later.
@@ -41,6 +46,9 @@ pub(super) async fn note_inherited<E: Engine>(context: &Context<E>, task: &mut T
         let tar = archive.tar().clone();
         task.inherited_reports = blocking(move || Inherited::of(BufReader::new(tar), is_own)).await.unwrap_or_default();
         context.attempts.found_reports(&task.attempt.claim, task.inherited_reports.clone()).await;
+        if !task.workspace.is_supervised() {
+            tokio::time::sleep(ENGINE_TIME_RESOLUTION).await;
+        }
     }
 }
 
