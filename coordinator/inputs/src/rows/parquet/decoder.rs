@@ -8,10 +8,10 @@ use std::process::ExitCode;
 use parquet::file::reader::{FileReader as _, SerializedFileReader};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use super::column;
 use super::range_index::RangeIndex;
 use super::shape::Node;
 use super::values::Decoded;
+use super::{cgroup, column};
 
 /// The decoder's memory limit is this base plus a multiple of the file's size. The decoder holds one page of each
 /// column. Parquet writers aim at 1 MiB per page, but a page of large rows can be most of the file.
@@ -65,7 +65,10 @@ fn decode() -> Decoded<()> {
 }
 
 fn limit_resources(file_bytes: u64) -> io::Result<()> {
-    let memory = MEMORY_BYTES_BASE + MEMORY_PER_FILE_BYTE * file_bytes;
+    // Leave half of a container's memory to the coordinator. When the container runs out, Kubernetes kills all its
+    // processes together.
+    let allowed = cgroup::memory_limit().map_or(u64::MAX, |limit| limit / 2);
+    let memory = allowed.min(MEMORY_BYTES_BASE + MEMORY_PER_FILE_BYTE * file_bytes);
     let seconds = CPU_SECONDS_BASE + (file_bytes >> 20);
     for (resource, wanted) in [(Resource::Data, memory), (Resource::Cpu, seconds), (Resource::Core, 0)] {
         let inherited = getrlimit(resource);

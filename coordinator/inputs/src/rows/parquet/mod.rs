@@ -4,6 +4,7 @@
 //! must end only the child, never a coordinator. The child is [`decoder`]: it puts the [`values`] of each [`column`]
 //! together in the [`shape`] that the file's schema gives.
 
+mod cgroup;
 mod column;
 mod decoder;
 mod range_index;
