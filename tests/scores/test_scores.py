@@ -5,7 +5,7 @@ import json
 import subprocess
 
 import pytest
-from harness import TIMEOUT_S, until
+from harness import TIMEOUT_S, docker, until
 
 pytestmark = pytest.mark.short
 
@@ -38,6 +38,21 @@ def test_a_cached_answer_gives_its_test_the_same_verdict(user):
         assert user.column("verdict") == ["passed", "failed", "failed"]
 
 
+def test_a_row_shows_the_answer_that_was_scored_after_its_snapshot_is_gone(user):
+    answer = user.rows(THREE) | {"name": "answer", "cache": True, "run": f"{SAMPLE}; cp $LONGSHORE_OUTPUT /answer"}
+    test = {"from": "answer", "run": "cat /answer >>$LONGSHORE_OUTPUT"}
+    others = set(docker("images", "--quiet").split())
+    user.run(answer, test)
+    first = user.column("values")
+    docker("rmi", "--force", *set(docker("images", "--quiet").split()) - others)
+    for is_cached in [False, True]:
+        user.run(answer, test)
+        answers = user.results("answer")
+        assert user.column("values") == [record["values"] for record in answers] != first
+        assert [record["cached"] for record in answers] == [is_cached] * 3
+        user.ok("replay")
+
+
 def test_a_retry_after_term_only_goes_on(user):
     script = f"{SAMPLE}; if [ $LONGSHORE_ROW_KEY = 3 ]; then mkfifo /never; cat /never; fi; false"
     file = user.file(user.rows(THREE, parallel=1) | {"run": script})
@@ -66,6 +81,15 @@ def test_a_fault_of_the_harness_is_no_wrong_answer(user):
     user.run(user.rows(rows) | {"command": ["${{ row.program }}", "-c", "${{ row.script }}"]})
     assert user.column("verdict") == ["infra", "infra", "infra", "failed", "failed"]
     assert user.column("attempts") == [1] * 5
+
+
+def test_an_answer_without_its_value_is_wrong(user):
+    rows = user.rows([{"reply": reply} for reply in ["The answer is 42", "The answer is 7", "No idea"]])
+    extract = """echo "$REPLY" | sed -n 's/The answer is /number=/p' >>$LONGSHORE_OUTPUT"""
+    answer = rows | {"name": "answer", "env": {"REPLY": "${{ row.reply }}"}, "run": extract}
+    user.run(answer, {"from": "answer", "env": {"NUMBER": "${{ steps.answer.number }}"}, "run": "[ $NUMBER = 42 ]"})
+    [_, test] = user.json("results")
+    assert test["scores"]["pass_rate"]["rate"] == pytest.approx(1 / 3)
 
 
 def test_a_child_that_was_killed_for_memory_is_counted(user):

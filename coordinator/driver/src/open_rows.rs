@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use longshore_core::journal::{End, Entry, Millis};
-use longshore_protocol::ExecutionId;
+use longshore_protocol::{ExecutionId, RunId};
 use longshore_storage::store::recover::JournalRow;
 use longshore_storage::store::row_journal::RowJournal;
 
@@ -27,6 +27,7 @@ struct OpenRow {
 
 /// What must be saved and archived when a data row closes.
 pub(crate) struct ClosedRow {
+    pub(crate) run: RunId,
     /// The row's first step.
     pub(crate) execution: ExecutionId,
     /// The execution ids of all the row's steps, including steps that ran again to rebuild a snapshot.
@@ -49,9 +50,9 @@ impl OpenRows {
     pub(crate) fn note(&mut self, seq: u64, at_ms: Millis, entry: &Entry) -> Option<ClosedRow> {
         let execution = entry.execution()?;
         let (row, new) = match entry {
-            Entry::RowClosed { row, .. } => {
+            Entry::RowClosed { run, row, .. } => {
                 let previous = self.checkpoints.insert(execution, seq);
-                return self.close(*row, previous);
+                return self.close(*run, *row, previous);
             }
             Entry::RowOpened { opened, .. } => {
                 (opened.steps.first()?.execution, opened.steps.iter().map(|step| step.execution).collect())
@@ -69,12 +70,13 @@ impl OpenRows {
 
     /// Stops tracking a row and returns what to archive. Returns `None` during a replay, because the row's entries have
     /// already left the journal.
-    fn close(&mut self, row: ExecutionId, previous_checkpoint: Option<u64>) -> Option<ClosedRow> {
+    fn close(&mut self, run: RunId, row: ExecutionId, previous_checkpoint: Option<u64>) -> Option<ClosedRow> {
         let OpenRow { entries, executions } = self.open.remove(&row)?;
         for execution in &executions {
             self.rows.remove(execution);
         }
         Some(ClosedRow {
+            run,
             execution: row,
             executions,
             journal: RowJournal::of(&entries),

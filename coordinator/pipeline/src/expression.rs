@@ -75,6 +75,8 @@ pub(super) struct Reference {
     pub(super) step: String,
     /// Whether the reference has the form `outcome("NAME")` rather than `steps.NAME`.
     pub(super) is_outcome: bool,
+    /// The name of the value in `steps.NAME.KEY`. `None` if the expression computes the name, or reads no single value.
+    pub(super) key: Option<String>,
 }
 
 /// The steps that an expression refers to. Step names must be literals, because the steps become dependencies before
@@ -85,16 +87,28 @@ pub(super) fn references(code: &str) -> Result<Vec<Reference>, &'static str> {
     let mut found = Vec::new();
     for at in (0..tokens.len()).filter(|at| *at == 0 || tokens[at - 1] != Sign('.')) {
         let Word(word) = &tokens[at] else { continue };
-        let step = match (word.as_str(), &tokens[at + 1..]) {
-            ("steps", [Sign('.'), Word(step), ..] | [Sign('['), Quoted(step), Sign(']'), ..])
-            | ("outcome", [Sign('('), Quoted(step), Sign(')'), ..]) => step.clone(),
-            ("steps", _) => return Err("write the step's name out: `steps.NAME.KEY` or `steps[\"NAME\"].KEY`"),
+        let (step, key) = match (word.as_str(), &tokens[at + 1..]) {
+            ("steps", rest) => {
+                let hint = "write the step's name out: `steps.NAME.KEY` or `steps[\"NAME\"].KEY`";
+                let (step, rest) = accessed(rest).ok_or(hint)?;
+                (step, accessed(rest).map(|(key, _)| key))
+            }
+            ("outcome", [Sign('('), Quoted(step), Sign(')'), ..]) => (step, None),
             ("outcome", _) => return Err("write the step's name out: `outcome(\"NAME\")`"),
             _ => continue,
         };
-        found.push(Reference { step, is_outcome: word == "outcome" });
+        found.push(Reference { step: step.clone(), is_outcome: word == "outcome", key: key.cloned() });
     }
     Ok(found)
+}
+
+/// If the tokens begin with `.NAME` or `["NAME"]`, returns the name and the tokens after it.
+fn accessed(tokens: &[Token]) -> Option<(&String, &[Token])> {
+    use Token::{Quoted, Sign, Word};
+    match tokens {
+        [Sign('.'), Word(name), rest @ ..] | [Sign('['), Quoted(name), Sign(']'), rest @ ..] => Some((name, rest)),
+        _ => None,
+    }
 }
 
 /// Why an expression has no result.

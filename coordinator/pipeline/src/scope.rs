@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 
 use super::budget::{Budget, PER_ITEM};
 use super::deferred::{Axis, ComputedMatrix, Deferred, Part, Template};
-use super::expression::{self, CLOSE, Failure, Item, OPEN};
+use super::expression::{self, CLOSE, Failure, Item, OPEN, Reference};
 use super::limits::{self, ARGS_BYTES_MAX, MATRIX_NAMES_MAX, STEPS_MAX};
 use super::matrix::{self, Values};
 use super::operators::{self, Refusal};
@@ -114,6 +114,8 @@ pub struct Scope<'a> {
     /// A cache of translated expressions, keyed by the code and whether it is a condition. All instances of a matrix
     /// use the same expressions.
     translated: RefCell<BTreeMap<(String, bool), String>>,
+    /// See [`Self::blamed`].
+    blamed: RefCell<Vec<&'a StepName>>,
 }
 
 impl<'a> Scope<'a> {
@@ -129,7 +131,15 @@ impl<'a> Scope<'a> {
         context.insert("outcome", Value::from_function(outcome));
         let budget = Arc::default();
         let environment = OnceCell::new();
-        Self { deferred, results, context, budget, environment, translated: RefCell::default() }
+        Self {
+            deferred,
+            results,
+            context,
+            budget,
+            environment,
+            translated: RefCell::default(),
+            blamed: RefCell::default(),
+        }
     }
 
     /// Whether the step's condition is true, or it has none.
@@ -238,6 +248,37 @@ impl<'a> Scope<'a> {
         Ok((command, env))
     }
 
+    /// After an expression has failed, returns the steps that are to blame. These are the steps that did not write a
+    /// value that the expression names, or else all steps whose values it reads. No step is to blame if the expression
+    /// needs a field that the row lacks.
+    pub fn blamed(&self) -> Vec<&'a StepName> {
+        self.blamed.borrow().clone()
+    }
+
+    fn blame(&self, code: &str, failure: &Failure) {
+        let is_missing = |named: &Reference| {
+            let values = self.results.get(&*named.step).and_then(|result| result.values);
+            named.key.as_ref().is_some_and(|key| values.is_none_or(|values| !values.contains_key(key)))
+        };
+        let mut suspects: Vec<_> = values_named(code).collect();
+        if matches!(failure, Failure::Undefined) {
+            if row_value::required_fields(code).iter().any(|path| self.row_lacks(path)) {
+                suspects.clear();
+            } else if suspects.iter().any(is_missing) {
+                suspects.retain(is_missing);
+            }
+        }
+        self.blamed
+            .replace(suspects.iter().filter_map(|named| self.deferred.steps.get(&named.step)).flatten().collect());
+    }
+
+    /// Whether the row lacks a field such as `meta.id`.
+    fn row_lacks(&self, path: &str) -> bool {
+        let row = self.context.get(ROW).cloned();
+        let field = row.and_then(|row| path.split('.').try_fold(row, |value, name| value.get_attr(name).ok()));
+        field.is_none_or(|field| field.is_undefined())
+    }
+
     fn render(&self, template: &Template) -> Result<String, String> {
         self.budget.spend((1 + template.0.len()) * PER_ITEM)?;
         let mut text = String::new();
@@ -283,6 +324,7 @@ impl<'a> Scope<'a> {
         };
         let environment = self.environment.get_or_init(|| environment(&self.budget));
         expression::evaluate(environment, translated, context).and_then(|value| convert(&value)).map_err(|failure| {
+            self.blame(code, &failure);
             let sentence = failure.sentence(&format!("{OPEN} {code} {CLOSE}"));
             if matches!(failure, Failure::Undefined) { sentence + &self.what_exists(code) } else { sentence }
         })
@@ -291,7 +333,6 @@ impl<'a> Scope<'a> {
     /// Lists what an expression could have used, for an error message: the values of the steps that it refers to, and
     /// the fields of the current row.
     fn what_exists(&self, code: &str) -> String {
-        let named = expression::references(code).unwrap_or_default().into_iter().filter(|named| !named.is_outcome);
         let describe = |step: String| {
             let keys = self.results.get(&*step).and_then(|result| result.values).into_iter().flat_map(BTreeMap::keys);
             match keys.take(20).map(String::as_str).collect::<Vec<_>>().join(", ") {
@@ -304,8 +345,13 @@ impl<'a> Scope<'a> {
             let names: Vec<_> = names.take(20).map(|name| limits::beginning(&name.to_string()).into_owned()).collect();
             format!("; the fields of the row are {}", names.join(", "))
         });
-        named.map(|named| describe(named.step)).chain(fields).collect()
+        values_named(code).map(|named| describe(named.step)).chain(fields).collect()
     }
+}
+
+/// An expression's references to the values of steps.
+fn values_named(code: &str) -> impl Iterator<Item = Reference> {
+    expression::references(code).unwrap_or_default().into_iter().filter(|named| !named.is_outcome)
 }
 
 /// The matrix values that one list entry gives to an instance. If the entry is an object under the key `case`, its

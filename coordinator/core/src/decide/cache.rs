@@ -71,7 +71,8 @@ impl Core {
         // of a failed step, so passed rows would be cache hits while failed rows ran again. The pass rate would then
         // rise with each run.
         let needs_failed_files = is_of_row(index) && run.hands_over_failed_files(index);
-        if needs_failed_files || (has_failed && run.retries_failure(index)) {
+        if needs_failed_files || (has_failed && run.retries_failure(index)) || self.restart_outdates(run, index, record)
+        {
             return false;
         }
         // Accept a data set row's cached result even if its snapshot was evicted. Otherwise passed rows would run again

@@ -8,8 +8,9 @@ use longshore_protocol::event::AttemptResult;
 use longshore_protocol::features::Input;
 use longshore_protocol::{Outcome, RunId, StepName};
 
+use super::row_restarts::unscored_failure;
 use super::{Core, Decision};
-use crate::journal::{End, Entry, Evaluation, Millis, PlannedInstance, Rendered, Runs, input_bytes};
+use crate::journal::{End, Entry, Evaluation, Millis, PlannedInstance, Rendered, Runs, Verdict, input_bytes};
 use crate::state::{Run, is_of_row};
 
 /// The maximum size of the list of inputs in one job. This is twice what a step needs to collect outputs from the
@@ -35,11 +36,19 @@ impl Core {
         let run = &self.state.runs[&id];
         let execution = run.steps[index].execution;
         let attempt = run.steps[index].last().next();
-        match evaluation(run, index).map(Box::new) {
+        let nothing = Deferred::default();
+        let deferred = run.planned(index).deferred.as_deref().unwrap_or(&nothing);
+        let mut scope = Scope::new(deferred, |names| result_of(run, index, names));
+        match evaluation(run, index, deferred, &mut scope).map(Box::new) {
             Ok(evaluation) => self.append(Entry::Evaluated { run: id, execution, evaluation }, now, out),
             Err(Refusal::Skipped(because)) => self.settle(id, index, Outcome::Skipped { because }, now, out),
             Err(Refusal::Error(reason)) => {
-                let end = End::Finished(AttemptResult::bare(Outcome::Error { reason }));
+                let end = if scope.blamed().into_iter().any(|name| is_answer_of_row(run, index, name)) {
+                    let unscored = unscored_failure(run, index, &Outcome::Error { reason: reason.clone() });
+                    unscored.map_or(End::Unanswered { reason }, |infra| End::Finished(AttemptResult::bare(infra)))
+                } else {
+                    End::Finished(AttemptResult::bare(Outcome::Error { reason }))
+                };
                 self.append(Entry::Ended { run: id, execution, attempt, end }, now, out);
             }
         }
@@ -58,11 +67,14 @@ impl Core {
     }
 }
 
-fn evaluation(run: &Run, index: usize) -> Result<Evaluation, Refusal> {
+/// Whether `name` is a step of the same data set row as the step at `index`, and has a score.
+fn is_answer_of_row(run: &Run, index: usize, name: &StepName) -> bool {
+    let has_score = |step| matches!(run.verdict_of_row(step), Verdict::Passed | Verdict::Failed);
+    ran_for(run, index, name).any(|step| is_of_row(step) && has_score(step))
+}
+
+fn evaluation(run: &Run, index: usize, deferred: &Deferred, scope: &mut Scope<'_>) -> Result<Evaluation, Refusal> {
     let planned = run.planned(index);
-    let nothing = Deferred::default();
-    let deferred = planned.deferred.as_deref().unwrap_or(&nothing);
-    let mut scope = Scope::new(deferred, |names| result_of(run, index, names));
     let row = run.rows.row_of(index);
     if let Some(open) = row {
         scope.enter_row(&open.row.json)?;
@@ -104,12 +116,12 @@ fn evaluation(run: &Run, index: usize) -> Result<Evaluation, Refusal> {
     }
     room -= bytes;
     let runs = match &deferred.matrix {
-        Some(matrix) => Runs::Instances(instances(run, index, matrix, &mut scope, &mut room)?),
+        Some(matrix) => Runs::Instances(instances(run, index, matrix, scope, &mut room)?),
         None if is_of_row(index) => {
-            let rendered = render(run, index, &scope, &mut room)?;
+            let rendered = render(run, index, scope, &mut room)?;
             Runs::Row { rendered, image: scope.image()?, limits: scope.limits(&planned.spec)? }
         }
-        None => Runs::Step(render(run, index, &scope, &mut room)?),
+        None => Runs::Step(render(run, index, scope, &mut room)?),
     };
     Ok(Evaluation { inputs, runs })
 }

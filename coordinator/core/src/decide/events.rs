@@ -319,6 +319,8 @@ impl Core {
             result.outcome = Outcome::infra(stage, reason);
         } else if let Some(error) = super::split::disagreement(run, key.step, &result) {
             result.outcome = error;
+        } else if let Some(infra) = super::row_restarts::unscored_failure(run, key.step, &result.outcome) {
+            result.outcome = infra;
         }
         self.end_attempt(key, End::Finished(result), now, out);
         self.close_complete_log(key, now, out);

@@ -13,10 +13,10 @@
 //! logs (P14), `exclusive` starts exclusive steps (P18).
 //!
 //! `spread` and `transfers` move snapshots to other hosts (P23), `cleanup` removes them (P27). `images`, `cache` and
-//! `follow` find the steps that need not run (P24 to P26). `rows` opens and closes the rows of a data set (P32).
-//! `sources` decides whether a snapshot made from different source files
-//! is a cache hit (P36). `pull_policy` says which copy of an image a run accepts, and `rate_limits` waits for a
-//! registry that answers 429. `locality` sends sandboxes and rows to the hosts that have their images.
+//! `follow` find the steps that need not run (P24 to P26). `rows` opens and closes the rows of a data set (P32), and
+//! `row_restarts` runs a row again if its files are lost. `sources` decides whether a snapshot made from different
+//! source files is a cache hit (P36). `pull_policy` says which copy of an image a run accepts, and `rate_limits` waits
+//! for a registry that answers 429. `locality` sends sandboxes and rows to the hosts that have their images.
 
 mod approval;
 mod cache;
@@ -42,6 +42,7 @@ mod ready_step;
 mod rebuild;
 mod retry;
 mod room;
+mod row_restarts;
 mod rows;
 mod sandboxes;
 mod scarce_images;

@@ -13,7 +13,7 @@ use longshore_protocol::{ExecutionId, RunId, StepName};
 
 use super::{Core, Decision, Sender};
 use crate::journal::{End, Entry, Millis};
-use crate::state::{AttemptKey, Stage};
+use crate::state::{AttemptKey, Run, Stage, is_of_row};
 
 impl Core {
     /// P20: starts a rebuild of the parent's missing files, unless a rebuild is already running or is impossible.
@@ -36,18 +36,13 @@ impl Core {
         if run.open_rebuild(parent).is_some() {
             return; // the child is looked at again when that is settled
         }
-        // P18: an exclusive step never runs again. A failed step is not rebuilt either, because its failure may not be
-        // reproducible.
-        let passed = step.has_passed();
-        if !passed && step.files.is_none() {
+        if !step.has_passed() && step.files.is_none() {
             let because = run.planned(parent).name.to_string();
             return self.settle(id, child, Outcome::Skipped { because }, now, out);
         }
-        if run.planned(parent).runs_once() || !passed {
+        if let Some(is) = why_not_rebuilt(run, parent) {
             let name = &run.planned(parent).name;
             let lost = step.lost_because.as_deref().unwrap_or("they are lost");
-            let once = if run.planned(parent).spec.exclusive { "is exclusive" } else { "needs an approval" };
-            let is = if passed { once } else { "did not pass" };
             let details = format!("{name} {is}, so its files are not rebuilt: {lost}");
             return self.fail_undispatched(id, child, InfraCause::Lineage.with(details), now, out);
         }
@@ -205,5 +200,17 @@ impl Core {
     pub fn log_name(&self, claim: &AttemptId) -> Option<StepName> {
         let run = self.state.runs.get(&claim.run)?;
         Some(run.log_name(run.find(&claim.execution)?))
+    }
+}
+
+/// Says what keeps a step from being rebuilt, as the predicate of a sentence about the step.
+fn why_not_rebuilt(run: &Run, step: usize) -> Option<&'static str> {
+    let planned = run.planned(step);
+    if !run.steps[step].has_passed() {
+        Some("did not pass") // its failure may not be reproducible
+    } else if planned.runs_once() {
+        Some(if planned.spec.exclusive { "is exclusive" } else { "needs an approval" }) // P18
+    } else {
+        is_of_row(step).then_some("belongs to a row") // P32: the whole row is restarted instead
     }
 }

@@ -10,8 +10,8 @@ use longshore_protocol::{ExecutionId, Outcome, RunId};
 
 use super::{Core, Decision};
 use crate::journal::{
-    Earlier, End, Entry, Millis, OpenedRow, RowCursor, RowStep, RowsAnswer, RowsAsker, RowsQuestion, RowsWanted,
-    StoredRow,
+    BeforeRestart, Earlier, End, Entry, Millis, OpenedRow, RowCursor, RowStep, RowsAnswer, RowsAsker, RowsQuestion,
+    RowsWanted, StoredRow,
 };
 use crate::state::{Run, Stage, member_of};
 
@@ -165,7 +165,7 @@ impl Core {
             let repeat = 1 + u32::try_from(cursor.begun % u64::from(repeats)).expect("less than a number of 32 bits");
             let offset = if repeat == repeats { rows[next].end } else { cursor.offset };
             let cursor = RowCursor { begun: cursor.begun + 1, offset, ..cursor };
-            self.append(opening(run, head, &rows[next], repeat, &[], cursor), now, out);
+            self.open_row(id, head, opening(run, head, rows[next].clone(), repeat, cursor), now, out);
         }
     }
 
@@ -186,8 +186,17 @@ impl Core {
             let retried = RowId { number: row.number, repeat: *repeat };
             let retries_left = cursor.retries_left.saturating_sub(1);
             let cursor = RowCursor { retried: Some(retried), retries_left, ..cursor };
-            self.append(opening(run, head, row, *repeat, earlier, cursor), now, out);
+            let mut opened = opening(run, head, row.clone(), *repeat, cursor);
+            for (step, earlier) in opened.steps.iter_mut().zip(earlier) {
+                step.earlier = Some(*earlier);
+            }
+            self.open_row(id, head, opened, now, out);
         }
+    }
+
+    fn open_row(&mut self, id: RunId, head: usize, opened: OpenedRow, now: Millis, out: &mut Decision) {
+        let execution = self.state.step(id, head).execution;
+        self.append(Entry::RowOpened { run: id, execution, opened: Box::new(opened) }, now, out);
     }
 
     /// Marks the data set row that `step` belongs to as finished, if all its steps have ended and their logs are
@@ -197,17 +206,25 @@ impl Core {
         let Some(row) = run.rows.row_of(step).filter(|_| run.may_close(step)) else { return };
         let set = run.rows.set_of(step).expect("a row has a set");
         let mut checkpoint = Box::new(set.checkpoint.clone());
-        checkpoint.closed += 1;
-        for ((counts, step), earlier) in checkpoint.counts.iter_mut().zip(run.steps_of_row(step)).zip(&row.earlier) {
-            if let Some(earlier) = earlier {
-                counts.count(earlier.counted, -1);
+        let restarted = self.restarted(run, step);
+        if restarted.is_none() {
+            checkpoint.closed += 1;
+            for ((counts, step), earlier) in checkpoint.counts.iter_mut().zip(run.steps_of_row(step)).zip(&row.earlier)
+            {
+                if let Some(earlier) = earlier {
+                    counts.count(earlier.counted, -1);
+                }
+                counts.count(run.counted(step), 1);
             }
-            counts.count(run.counted(step), 1);
         }
         let first = run.rows.row_index(step);
-        let execution = run.steps[member_of(first)].execution;
+        let head = member_of(first);
+        let execution = run.steps[head].execution;
         let row = run.steps[first].execution;
         self.append(Entry::RowClosed { run: id, execution, row, checkpoint }, now, out);
+        if let Some(opened) = restarted {
+            self.open_row(id, head, opened, now, out);
+        }
     }
 
     /// Removes a run's finished rows from memory. The caller must have saved their results, and answers later queries
@@ -258,14 +275,15 @@ fn is_valid(StoredRow { number, key, json, file, .. }: &StoredRow) -> bool {
     (1..=ROWS_MAX).contains(number) && fits_in_job && !key.contains(char::is_control)
 }
 
-fn opening(run: &Run, head: usize, row: &StoredRow, repeat: u32, earlier: &[Earlier], cursor: RowCursor) -> Entry {
+/// Gives a row new instances of the members.
+pub(super) fn opening(run: &Run, head: usize, row: StoredRow, repeat: u32, cursor: RowCursor) -> OpenedRow {
     let id = RowId { number: row.number, repeat };
     let cursor = RowCursor { opened: cursor.opened + 1, ..cursor };
-    let steps = run.rows.sets[&head].members.iter().enumerate().map(|(place, member)| {
-        let name = &run.planned(*member).name;
-        let execution = ExecutionId::of_row(run.steps[*member].execution, cursor.opened);
-        RowStep { name: id.name(name), execution, earlier: earlier.get(place).copied() }
+    let steps = run.rows.sets[&head].members.iter().map(|member| RowStep {
+        name: id.name(&run.planned(*member).name),
+        execution: ExecutionId::of_row(run.steps[*member].execution, cursor.opened),
+        earlier: None,
+        before_restart: BeforeRestart::default(),
     });
-    let opened = Box::new(OpenedRow { row: row.clone(), repeat, steps: steps.collect(), cursor });
-    Entry::RowOpened { run: run.id, execution: run.steps[head].execution, opened }
+    OpenedRow { row, repeat, steps: steps.collect(), cursor, restarts: 0 }
 }

@@ -106,11 +106,7 @@ impl Core {
             }
             // P25: do not retry a cached failure, because it was already retried before it was cached.
             _ if attempt.result().is_some_and(|result| result.cached) => None,
-            _ => {
-                let rule = self.state.runs[&id].users_rule(index);
-                let again = rule.is_some_and(|rule| rule.covers(&outcome) && charged.user < rule.max);
-                again.then_some(RetryCause::User)
-            }
+            _ => self.state.runs[&id].has_users_retry_left(index, &outcome).then_some(RetryCause::User),
         }
     }
 
@@ -147,6 +143,9 @@ impl Core {
         let lost = step.attempts.iter().rev().filter(|attempt| matches!(attempt.end, Some(End::Lost { .. })));
         let owners = lost.take(step.charged.lost as usize).filter_map(|attempt| attempt.owner.as_ref());
         let mut workers: Vec<String> = owners.map(WorkerId::to_string).collect();
+        if workers.len() < step.charged.lost as usize {
+            workers.push("those before its row was restarted".to_owned());
+        }
         workers.reverse();
         let reason = InfraCause::Poison.with(format_args!(
             "{} workers were lost one after the other while they ran it: {}; find out what it does to its host (memory, \
@@ -220,6 +219,13 @@ impl Core {
             let outcome = run.verdict();
             self.append(Entry::RunSettled { run: id, outcome }, now, out);
         }
+    }
+}
+
+impl Run {
+    /// Whether a step's `retry` rule allows another attempt after this failure.
+    pub(super) fn has_users_retry_left(&self, step: usize, failure: &Outcome) -> bool {
+        self.users_rule(step).is_some_and(|rule| rule.covers(failure) && self.steps[step].charged.user < rule.max)
     }
 }
 

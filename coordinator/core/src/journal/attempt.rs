@@ -83,6 +83,12 @@ pub enum End {
         /// The reason, as a message for the user that includes a hint.
         reason: String,
     },
+    /// A row's step could not start, because an earlier step of the row wrote no usable value for one of its
+    /// expressions. Unlike other errors before the command, this counts as a wrong answer. Added in format 12.
+    Unanswered {
+        /// The reason, as a message for the user.
+        reason: String,
+    },
     /// The attempt was cancelled before a worker claimed it, or while it was waiting to reuse another step's result.
     Withdrawn,
 }

@@ -334,7 +334,7 @@ pub enum Entry {
         opened: Box<OpenedRow>,
     },
     /// A row has finished and has its results. The journal no longer needs the row's entries, or the step's previous
-    /// `RowClosed` entry (P32).
+    /// `RowClosed` entry (P32). A row that is restarted closes without a result, and the next entry opens it again.
     RowClosed {
         /// The run.
         run: RunId,

@@ -23,7 +23,7 @@ pub use outcome::{NotPassed, RunOutcome};
 pub use row_counts::{Counted, RowCounts, Verdict};
 pub use row_fields::short_fields;
 pub use rows::{
-    Checkpoint, Earlier, LARGE_ROW_FILE, OpenedRow, RowCursor, RowStep, RowsAnswer, RowsAsker, RowsQuestion,
-    RowsWanted, StoredRow,
+    BeforeRestart, Checkpoint, Earlier, LARGE_ROW_FILE, OpenedRow, RowCursor, RowStep, RowsAnswer, RowsAsker,
+    RowsQuestion, RowsWanted, StoredRow,
 };
 pub use time::Millis;

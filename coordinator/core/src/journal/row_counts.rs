@@ -60,8 +60,8 @@ impl Verdict {
 
     /// The verdict for a row's outcome. An error before the command starts, such as a missing secret, counts as
     /// `Infra`, because the row was never tested.
-    pub(crate) fn of_row(outcome: &Outcome, has_run: bool) -> Self {
-        if matches!(outcome, Outcome::Error { .. }) && !has_run { Self::Infra } else { Self::of(outcome) }
+    pub(crate) fn of_row(outcome: &Outcome, has_judged: bool) -> Self {
+        if matches!(outcome, Outcome::Error { .. }) && !has_judged { Self::Infra } else { Self::of(outcome) }
     }
 
     /// The verdict's name in JSON and in the store.

@@ -72,6 +72,9 @@ pub struct OpenedRow {
     pub steps: Vec<RowStep>,
     /// The step's position in the data set after this row was loaded.
     pub cursor: RowCursor,
+    /// How often the row has been restarted because its files were lost. Added in format 12.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restarts: u32,
 }
 
 impl OpenedRow {
@@ -92,6 +95,25 @@ pub struct RowStep {
     /// If the user retried the row, the earlier result that this instance will replace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub earlier: Option<Earlier>,
+    /// What the instance takes over from before a restart of the row. Added in format 12.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub before_restart: BeforeRestart,
+}
+
+/// What a row's step had done before the row was restarted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BeforeRestart {
+    /// Whether the step had passed, and a later step of the row depends on it.
+    pub must_pass: bool,
+    /// Whether the step had been retried after a failure.
+    pub tried_again: bool,
+    /// How many workers were lost while they ran the step.
+    pub lost_workers: u32,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 /// A row's result before the user retried it.

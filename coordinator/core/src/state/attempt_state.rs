@@ -56,6 +56,7 @@ impl AttemptState {
             End::Finished(AttemptResult { outcome, .. }) => Some(outcome.clone()),
             End::Lost { reason } => Some(Outcome::infra(InfraStage::Lease, reason.as_str())),
             End::Expired { reason } => Some(Outcome::infra(InfraStage::Queue, reason.as_str())),
+            End::Unanswered { reason } => Some(Outcome::Error { reason: reason.clone() }),
             End::Gone { .. } | End::Withdrawn => None,
         }
     }

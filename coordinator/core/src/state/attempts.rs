@@ -112,7 +112,7 @@ impl JournalState {
         match end {
             End::Finished(_) | End::Lost { .. } => ensure(current.owner.is_some(), "the attempt has no owner")?,
             // P11: a claimed attempt ends only when its worker reports the end, or when the worker's lease expires.
-            End::Gone { .. } | End::Withdrawn | End::Expired { .. } => {
+            End::Gone { .. } | End::Withdrawn | End::Expired { .. } | End::Unanswered { .. } => {
                 ensure(current.owner.is_none(), "the attempt has an owner")?;
             }
         }
@@ -148,6 +148,7 @@ impl JournalState {
             end,
             End::Finished(AttemptResult { outcome: Outcome::Infra { .. } | Outcome::Error { .. }, .. })
                 | End::Expired { .. }
+                | End::Unanswered { .. }
         );
         ensure(needs_no_command, "only a command can end like this")?;
         let never_sent = AttemptState::new(None, None, at);

@@ -78,10 +78,10 @@ impl Run {
         first
     }
 
-    fn verdict_of_row(&self, step: usize) -> Verdict {
+    pub(crate) fn verdict_of_row(&self, step: usize) -> Verdict {
         let first = &self.steps[self.first_to_blame(step)];
-        let has_run = first.attempts.last().is_some_and(AttemptState::has_run);
-        first.outcome.as_ref().map_or(Verdict::Skipped, |outcome| Verdict::of_row(outcome, has_run))
+        let has_judged = first.attempts.last().is_some_and(AttemptState::has_judged);
+        first.outcome.as_ref().map_or(Verdict::Skipped, |outcome| Verdict::of_row(outcome, has_judged))
     }
 
     /// The step that a skipped step's outcome names as the cause.

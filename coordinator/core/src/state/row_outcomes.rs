@@ -8,7 +8,7 @@ use longshore_protocol::{InfraStage, Outcome};
 use super::check::{Checked, ensure};
 use super::rows::RowSet;
 use super::{AttemptState, Run, member_of};
-use crate::journal::{Earlier, RowCounts, Verdict};
+use crate::journal::{Earlier, End, RowCounts, Verdict};
 
 /// The tolerance for checking `min_passed`, so that 333 of 1000 rows do not miss `33.3%` by a rounding error.
 const TOLERANCE: f64 = 1e-6;
@@ -49,6 +49,7 @@ impl Run {
         lineage.take_while(|step| self.rows.row_of(*step).is_some()).any(|step| {
             let Some((last, before)) = self.steps[step].attempts.split_last() else { return false };
             self.earlier_result(step).is_some_and(|earlier| earlier.failed)
+                || self.rows.before_restart(step).tried_again
                 || before.iter().any(|attempt| attempt.verdict() == Some(Verdict::Failed))
                 || last.follows.as_ref().is_some_and(|follows| follows.tried_again)
         })
@@ -64,7 +65,12 @@ impl Run {
 impl AttemptState {
     /// The verdict that a data set row would get from this attempt. `None` if the attempt has no outcome yet.
     pub(crate) fn verdict(&self) -> Option<Verdict> {
-        self.outcome().map(|outcome| Verdict::of_row(&outcome, self.has_run()))
+        self.outcome().map(|outcome| Verdict::of_row(&outcome, self.has_judged()))
+    }
+
+    /// Whether the attempt got far enough to judge its row's answer.
+    pub(super) fn has_judged(&self) -> bool {
+        self.has_run() || matches!(self.end, Some(End::Unanswered { .. }))
     }
 }
 

@@ -16,8 +16,10 @@ use super::compact::CompactStep;
 use super::evaluated::hash_of;
 use super::images::RunImage;
 use super::steps::{in_same_row, is_of_row, member_of, of_opening};
-use super::{Graph, JournalState, Run, Stage, Step};
-use crate::journal::{Checkpoint, Earlier, Millis, OpenedRow, RowCounts, RowStep, Verdict, short_fields};
+use super::{Charged, Graph, JournalState, Run, Stage, Step};
+use crate::journal::{
+    BeforeRestart, Checkpoint, Earlier, Millis, OpenedRow, RowCounts, RowStep, StoredRow, Verdict, short_fields,
+};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Rows {
@@ -61,12 +63,18 @@ pub(crate) struct OpenRow {
     pub(crate) row: Row,
     /// The file that holds the whole row. Set only for a large row, of which `row` holds just a part.
     pub(crate) file: Option<OutputFiles>,
+    /// Where the row's line begins, and where the next line begins.
     pub(crate) offset: u64,
+    pub(crate) end: u64,
     pub(crate) fields: BTreeMap<String, Value>,
     /// Represents the row in cache keys. Covers the row's content and repeat number, but not its position.
     pub(crate) hash: BlobHash,
     /// The result before the user's retry, for each of the row's steps.
     pub(crate) earlier: Vec<Option<Earlier>>,
+    /// How often the row has been restarted because its files were lost.
+    pub(crate) restarts: u32,
+    /// What each of the row's steps had done before those restarts.
+    before_restart: Vec<BeforeRestart>,
     /// The pinning state of the image that this row chooses. `None` unless the row has its own image and that image
     /// must be pinned.
     pub(super) image: Option<RunImage>,
@@ -114,6 +122,12 @@ impl Rows {
     /// The row of a step; `None` for a step that belongs to no row.
     pub(crate) fn row_of(&self, step: usize) -> Option<&OpenRow> {
         is_of_row(step).then(|| &self.in_memory[&self.row_index(step)])
+    }
+
+    /// What a step had done before its row was restarted. All other steps have the default.
+    pub(crate) fn before_restart(&self, step: usize) -> BeforeRestart {
+        let row = self.row_of(step).and_then(|row| Some((row, self.set_of(step)?)));
+        row.map(|(row, set)| row.before_restart[set.place(member_of(step))]).unwrap_or_default()
     }
 
     pub(super) fn row_mut(&mut self, step: usize) -> &mut OpenRow {
@@ -185,11 +199,13 @@ impl JournalState {
             !run.rows.in_memory.contains_key(&first) && opened.steps.iter().all(is_new),
             "the row was opened before",
         )?;
-        for (&member, RowStep { name, execution, .. }) in members.iter().zip(&opened.steps) {
+        for (&member, RowStep { name, execution, before_restart, .. }) in members.iter().zip(&opened.steps) {
             let index = in_same_row(first, member);
             let waits = |before: &&usize| run.graph.dependents[**before].contains(&member);
             let blockers = members.iter().filter(waits).map(|_| 1).sum();
-            let step = Step { ready_at: at, ..Step::new(*execution, blockers, run.graph.children[member], None) };
+            let charged = Charged { lost: before_restart.lost_workers, ..Charged::default() };
+            let step =
+                Step { ready_at: at, charged, ..Step::new(*execution, blockers, run.graph.children[member], None) };
             run.steps.of_rows.insert(index, step);
             run.rows.planned.insert(index, run.pipeline.steps[member].named(name.clone()));
             run.rows.executions.insert(*execution, index);
@@ -270,14 +286,21 @@ impl Run {
 }
 
 impl OpenRow {
+    pub(crate) fn stored(&self) -> StoredRow {
+        let Self { id, row, file, offset, end, .. } = self;
+        let Row { key, json, .. } = row.clone();
+        StoredRow { number: id.number, key, json, file: file.clone(), offset: *offset, end: *end }
+    }
+
     fn new(opened: &OpenedRow, for_each: &ForEach) -> Self {
-        let OpenedRow { row, repeat, steps, cursor: _ } = opened;
+        let OpenedRow { row, repeat, steps, cursor: _, restarts } = opened;
         let content = row.file.as_ref().map_or(&*row.json, |file| file.blob.as_str());
         Self {
             id: opened.id(),
             row: Row { key: row.key.clone(), repeat: *repeat, json: row.json.clone(), from_snapshot: false },
             file: row.file.clone(),
             offset: row.offset,
+            end: row.end,
             fields: short_fields(&row.json),
             // If the rows are samples of tasks, include the row's key in the hash. Two identical samples then run
             // separately instead of sharing a cached result, just as repeats do.
@@ -287,6 +310,8 @@ impl OpenRow {
                 hash_of(&(content, repeat))
             },
             earlier: steps.iter().map(|step| step.earlier).collect(),
+            restarts: *restarts,
+            before_restart: steps.iter().map(|step| step.before_restart).collect(),
             image: None,
             is_closed: false,
         }

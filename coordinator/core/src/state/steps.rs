@@ -46,7 +46,7 @@ pub(crate) fn in_same_row(index: usize, member: usize) -> usize {
     index & !(MEMBER_MASK | REBUILD_MASK) | member << MEMBER_SHIFT
 }
 
-/// The index of the n-th rebuild of a row's step.
+/// The index of the n-th rebuild of a row's step. Only journals of 0.3.0 have these, because a row is now restarted.
 pub(super) fn of_rebuild(index: usize, n: usize) -> Option<usize> {
     (n <= REBUILD_MASK).then_some(index | n)
 }

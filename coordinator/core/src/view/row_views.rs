@@ -28,7 +28,7 @@ impl Core {
             fields: row.fields.clone(),
             verdict: row.is_closed.then(|| run.counted(index).verdict),
             host: step.attempts.last().and_then(host),
-            earlier_attempts: earlier.map_or(0, |earlier| earlier.attempts),
+            earlier_attempts: earlier.map_or(0, |earlier| earlier.attempts).saturating_add(row.restarts),
             flaky: step.has_passed() && (has_failed || earlier.is_some_and(|earlier| earlier.failed)),
             tried_again: run.was_tried_again(index),
             infra_hosts: step.attempts.iter().filter(|it| ended_as(it, Verdict::Infra)).filter_map(host).collect(),
@@ -47,8 +47,8 @@ impl RowView {
         let cached = self.view.cached;
         let exec_ms = self.exec_ms();
         let has_failed = |attempt: &AttemptView| {
-            let has_run = cached || attempt.started_at_ms.is_some();
-            attempt.outcome.as_ref().is_some_and(|outcome| Verdict::of_row(outcome, has_run) == Verdict::Failed)
+            let has_judged = cached || attempt.started_at_ms.is_some() || verdict == Verdict::Failed;
+            attempt.outcome.as_ref().is_some_and(|outcome| Verdict::of_row(outcome, has_judged) == Verdict::Failed)
         };
         Some(Earlier {
             counted: Counted { verdict, cached, container, exec_ms },

@@ -55,7 +55,7 @@ pub struct RowView {
     pub verdict: Option<Verdict>,
     /// The host of the worker that had the row's last attempt.
     pub host: Option<String>,
-    /// The row's attempts before the user last retried it.
+    /// The row's attempts before the user last retried it, plus one for each restart after its files were lost.
     pub earlier_attempts: u32,
     /// Whether the row failed at first and passed on a retry. The retry can come from a `retry` rule or from the user.
     pub flaky: bool,

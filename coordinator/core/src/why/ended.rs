@@ -26,6 +26,7 @@ pub(super) fn charge(end: &End) -> Option<Charge> {
             _ => None,
         },
         End::Lost { .. } | End::Expired { .. } => Some(Charge::Fleet),
+        End::Unanswered { .. } => Some(Charge::User),
         End::Gone { .. } => Some(Charge::Nobody),
         End::Withdrawn => None,
     }
@@ -40,6 +41,7 @@ pub(super) fn sentence(end: &End, attempt: Attempt, owner: Option<&WorkerId>, af
         End::Lost { reason } => format!("attempt {attempt}{on} was lost{after}: {reason}"),
         End::Gone { reason } => format!("no worker received attempt {attempt}: {reason}"),
         End::Expired { reason } => format!("attempt {attempt} expired: {reason}"),
+        End::Unanswered { reason } => format!("attempt {attempt} failed: {reason}"),
         End::Withdrawn => format!("attempt {attempt} was cancelled before a worker claimed it"),
     };
     let charged = match charge(end) {
@@ -55,7 +57,7 @@ fn finished(outcome: &Outcome, attempt: Attempt, on: &str, after: &str) -> Strin
     match outcome.cause() {
         Some(InfraCause::HandedBack) => format!("attempt {attempt}{on} was handed back{after}: the worker shuts down"),
         Some(InfraCause::SnapshotLost) => format!("attempt {attempt}{on} did not find the files of its parent"),
-        Some(InfraCause::Lineage) => "the files of its parent could not be rebuilt".to_owned(),
+        Some(InfraCause::Lineage) if on.is_empty() => "the files of its parent could not be rebuilt".to_owned(),
         _ => format!("attempt {attempt}{on} {}{after}", words::ended(outcome)),
     }
 }

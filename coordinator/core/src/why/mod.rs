@@ -18,7 +18,7 @@ mod settled;
 mod shared;
 mod timeline;
 mod transfer;
-mod words;
+pub(crate) mod words;
 
 use longshore_protocol::{Attempt, Outcome, RunId, StepName};
 use schemars::JsonSchema;

@@ -235,7 +235,11 @@ impl<'a> Timeline<'a> {
                 self.add(at, About::Waits, format!("its rows were read: there are {}", data.count));
             }
             Entry::RowOpened { opened, .. } if opened.steps.iter().any(|step| step.execution == own) => {
-                let again = if opened.steps[0].earlier.is_some() { " again, because the user retried it" } else { "" };
+                let again = match (opened.restarts, opened.steps[0].earlier) {
+                    (1.., _) => " again, because its files were lost",
+                    (0, Some(_)) => " again, because the user retried it",
+                    (0, None) => "",
+                };
                 self.add(at, About::Waits, format!("the row with the key {:?} had its turn{again}", opened.row.key));
             }
             Entry::Evaluated { execution, evaluation, .. } => self.evaluated(at, *execution, evaluation),

@@ -46,7 +46,7 @@ pub(super) fn queue(queue: &JobQueue) -> String {
 }
 
 /// Describes an outcome as a verb phrase, such as `failed with exit status 1`.
-pub(super) fn ended(outcome: &Outcome) -> String {
+pub(crate) fn ended(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Passed => "passed".to_owned(),
         Outcome::Failed { exit } => format!("failed with exit status {exit}"),

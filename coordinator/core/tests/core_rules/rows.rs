@@ -1,6 +1,7 @@
 //! P32: only a limited number of rows is open at a time, and each row gets one result. After every input the harness
 //! replays a journal without the closed rows, and must get the same state.
 
+use std::cell::RefCell;
 use std::collections::VecDeque;
 
 use longshore_core::Decision;
@@ -49,8 +50,20 @@ impl Batch {
 
     fn step(&mut self, outcome: impl Fn(&Job) -> Outcome) {
         let Some(job) = self.jobs.pop_front() else { return self.does(TestCore::wake) };
-        self.does(|core| core.hand_out(&job, outcome(&job), outputs("out", &[("by", job.step.as_str())])));
+        let execution = job.execution.to_string();
+        let values = [("by", job.step.as_str()), ("execution", &execution)];
+        self.does(|core| core.hand_out(&job, outcome(&job), outputs("out", &values)));
         self.ran.push(job);
+    }
+
+    /// Like `finish`, but each job's outcome also depends on how many jobs of that name have run before.
+    fn finish_by_turn(&mut self, run: RunId, outcome: impl Fn(&str, usize) -> Outcome) -> Vec<String> {
+        let seen = RefCell::new(Vec::new());
+        self.finish(run, |job| {
+            let turn = seen.borrow().iter().filter(|name| **name == job.step).count();
+            seen.borrow_mut().push(job.step.clone());
+            outcome(job.step.as_str(), turn)
+        })
     }
 
     /// Returns the names of the jobs that ran.
@@ -342,4 +355,139 @@ fn each_pool_has_a_window_of_its_own() {
     let mut batch = Batch::new();
     let run = batch.submit("- {name: a, pool: empty, for_each: {range: 1000}}\n- {name: b, for_each: {range: 1000}}");
     assert_eq!(["a", "b"].map(|step| batch.core.view(run, step).rows.unwrap().open), [64, 72]);
+}
+
+const ANSWER_AND_TEST: &str = "- {name: answer, for_each: {range: 1, min_passed: 0%}}
+- {name: test, from: answer, env: {SAW: '${{ steps.answer.execution }}'}}";
+
+fn files_not_found() -> Outcome {
+    Outcome::infra(InfraStage::Prepare, InfraCause::SnapshotLost)
+}
+
+#[test]
+fn p32_a_row_whose_files_are_lost_shows_the_answer_that_was_scored() {
+    let mut batch = Batch::new();
+    let run = batch.submit(ANSWER_AND_TEST);
+    let ran = batch.finish_by_turn(run, |name, turn| match (name, turn) {
+        ("test#1", 0) => files_not_found(),
+        ("test#1", _) => FAILED,
+        _ => Outcome::Passed,
+    });
+    assert_eq!(ran, ["answer#1", "test#1", "answer#1", "test#1"]);
+    assert_eq!((batch.verdicts(run, "answer"), batch.verdicts(run, "test")), ("p".into(), "f".into()));
+    let answer = batch.results(run, "answer")[0];
+    let shown = &answer.view.outputs.as_ref().unwrap().values["execution"];
+    assert_eq!([shown, &batch.ran[3].spec.env["SAW"]], [&batch.ran[2].execution.to_string(); 2]);
+    assert_eq!((answer.earlier_attempts, answer.flaky, answer.tried_again), (1, false, false));
+}
+
+#[test]
+fn p32_a_step_that_had_passed_does_not_fail_by_a_restart_and_restarts_are_limited() {
+    for (failures, expected) in [(2, "p"), (3, "i")] {
+        let mut batch = Batch::new();
+        let run = batch.submit(ANSWER_AND_TEST);
+        let ran = batch.finish_by_turn(run, |name, turn| match (name, turn) {
+            ("test#1", 0) => files_not_found(),
+            ("answer#1", 1..) if turn <= failures => FAILED,
+            _ => Outcome::Passed,
+        });
+        assert_eq!(ran.iter().filter(|name| *name == "answer#1").count(), 4);
+        assert_eq!((batch.verdicts(run, "answer"), batch.verdicts(run, "test")), (expected.into(), expected.into()));
+    }
+}
+
+#[test]
+fn p32_a_restart_keeps_the_retry_rule_and_remembers_a_second_try() {
+    for failing in [0..1, 1..6] {
+        let mut batch = Batch::new();
+        let run = batch.submit(&ANSWER_AND_TEST.replace("name: answer,", "name: answer, retry: 5,"));
+        batch.finish_by_turn(run, |name, turn| match (name, turn) {
+            ("test#1", 0) => files_not_found(),
+            ("answer#1", _) if failing.contains(&turn) => FAILED,
+            _ => Outcome::Passed,
+        });
+        assert_eq!(batch.verdicts(run, "test"), "p");
+        assert!(batch.results(run, "test")[0].tried_again);
+    }
+}
+
+#[test]
+fn p32_a_cached_test_judges_the_new_answer_of_a_restarted_row() {
+    let mut batch = Batch::new();
+    let run = batch.submit(
+        "- {name: answer, for_each: {range: 1}}
+         - {name: lint, from: answer, cache: true}
+         - {name: test, from: answer, needs: [lint], when: always}",
+    );
+    batch.finish_by_turn(run, |name, turn| match (name, turn) {
+        ("lint#1", 0) => FAILED,
+        ("test#1", 0) => files_not_found(),
+        _ => Outcome::Passed,
+    });
+    assert_eq!(batch.verdicts(run, "lint"), "p");
+}
+
+#[test]
+fn p32_a_cached_answer_without_its_files_is_replaced() {
+    let file = |test| {
+        format!("- {{name: answer, cache: true, for_each: {{range: 1}}}}\n- {{name: test, from: answer, run: {test}}}")
+    };
+    let shown = |batch: &Batch, run| batch.results(run, "answer")[0].view.outputs.clone().unwrap().values;
+    let mut batch = Batch::new();
+    let first = batch.submit(&file("a"));
+    batch.finish(first, |_| Outcome::Passed);
+
+    let second = batch.submit(&file("b"));
+    batch.ran.clear();
+    while batch.core.run_outcome(second).is_none() {
+        let has_answered = batch.ran.iter().any(|job| job.step.as_str() == "answer#1");
+        batch.step(
+            |job| if has_answered || job.step.as_str() == "answer#1" { Outcome::Passed } else { files_not_found() },
+        );
+    }
+    assert_eq!(batch.verdicts(second, "test"), "p");
+    assert_ne!(shown(&batch, second), shown(&batch, first));
+
+    let third = batch.submit(&file("c"));
+    assert_eq!(batch.finish(third, |_| Outcome::Passed), ["test#1"]);
+    assert_eq!(shown(&batch, third), shown(&batch, second));
+}
+
+#[test]
+fn p32_a_restart_repeats_neither_an_exclusive_step_nor_a_failure() {
+    for (keys, answer) in [("exclusive: true", Outcome::Passed), ("exclusive: false", FAILED)] {
+        let mut batch = Batch::new();
+        let run = batch.submit(&format!(
+            "- {{name: answer, {keys}, for_each: {{range: 1}}}}\n- {{name: test, from: answer, when: always}}"
+        ));
+        assert_eq!(
+            batch.finish(run, ending([("answer#1", answer), ("test#1", files_not_found())])),
+            ["answer#1", "test#1"]
+        );
+        assert_eq!(batch.verdicts(run, "test"), "i");
+    }
+}
+
+#[test]
+fn a_value_that_the_answer_lacks_is_a_wrong_answer() {
+    for (expression, answer, expected) in [
+        ("steps.answer.missing", Outcome::Passed, "f"),
+        ("steps.answer.by | int", Outcome::Passed, "f"),
+        ("steps.prepare.by ~ steps.answer.missing", Outcome::Passed, "f"),
+        ("row.n ~ (steps.answer.by | split)[1]", Outcome::Passed, "f"),
+        ("steps.answer.missing", FAILED, "f"),
+        ("steps.answer.missing", engine_failure(), "i"),
+        ("steps.prepare.missing ~ steps.answer.by", Outcome::Passed, "i"),
+        ("row.missing ~ steps.answer.missing | default(1)", Outcome::Passed, "i"),
+    ] {
+        let mut batch = Batch::new();
+        let run = batch.submit(&format!(
+            "- {{name: prepare, outputs: [rows]}}
+             - {{name: answer, for_each: {{step: prepare, file: rows}}}}
+             - {{name: test, from: answer, when: always, env: {{V: '${{{{ {expression} }}}}'}}}}"
+        ));
+        let ran = batch.finish(run, ending([("answer#1", answer.clone()), ("answer#2", answer)]));
+        assert!(!ran.iter().any(|name| name.starts_with("test")), "{expression}: {ran:?}");
+        assert_eq!(batch.verdicts(run, "test"), expected.repeat(2), "{expression}");
+    }
 }

@@ -1,6 +1,6 @@
 //! Saves the results of data rows, and removes finished rows from the journal and from memory (P32).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use longshore_core::journal::Entry;
 use longshore_protocol::event::AttemptId;
@@ -26,8 +26,8 @@ impl Writer {
 
     /// Adds the current results of the changed data rows to the batch.
     pub(super) fn add_results(&mut self, changes: &mut Changes) {
-        // Deduplicate the results. A blob that was made by hand may have a row number twice, and Postgres would refuse
-        // the batch.
+        // Keep only the newest opening of a row, because Postgres would refuse a batch that has a row twice. A row opens
+        // again when it is restarted, and a blob that was made by hand may repeat a row number.
         let mut results = BTreeMap::new();
         for (run, mut view) in changes.steps.iter().filter_map(|(run, at)| Some((*run, self.core.row_view(*run, *at)?)))
         {
@@ -49,9 +49,7 @@ impl Writer {
         for execution in changes.closed_rows.values().flat_map(|closed| &closed.executions) {
             self.last_lines.remove(execution);
         }
-        let mut runs: Vec<_> =
-            changes.batch.results.iter().filter(|it| it.journal.is_some()).map(|it| it.run).collect();
-        runs.dedup();
+        let runs: BTreeSet<_> = changes.closed_rows.values().map(|closed| closed.run).collect();
         for run in runs {
             self.core.forget_closed_rows(run);
         }

@@ -22,8 +22,8 @@ impl Checker<'_> {
         }
     }
 
-    /// Checks that each row is opened once, plus once for each retry by the user, and that no more rows are open at a
-    /// time than the step allows.
+    /// Checks that each row is opened once, plus once for each retry by the user and for each restart, and that no more
+    /// rows are open at a time than the step allows.
     fn check_openings(&self, rows: &RowsPlan) {
         let mut opened = BTreeSet::new();
         let mut open = BTreeSet::new();
@@ -34,14 +34,21 @@ impl Checker<'_> {
                 Entry::RowOpened { opened: row, .. } => {
                     open.insert(row.steps[0].execution);
                     let verdicts = row.steps.iter().map(|step| step.earlier.map(|earlier| earlier.counted.verdict));
-                    if !opened.insert(row.id()) || verdicts.into_iter().all(|verdict| verdict == Some(Verdict::Passed))
+                    let had_passed = verdicts.into_iter().all(|verdict| verdict == Some(Verdict::Passed));
+                    if !opened.insert((row.id(), row.restarts))
+                        || had_passed
+                        || (row.restarts > 0 && self.is_faultless())
                     {
                         self.violated(format!("#{seq} {:?} opens again (P32)", row.id()));
                     }
                     if open.len() as u64 > rows.parallel || self.tables.journal.contains_key(seq) {
                         self.violated(format!("#{seq} exceeds `parallel`, or has stayed in the journal (P32)"));
                     }
-                    self.world.count(if row.steps[0].earlier.is_some() { "row retried" } else { "row opened" });
+                    self.world.count(match (row.restarts, row.steps[0].earlier) {
+                        (1.., _) => "row restarted",
+                        (0, Some(_)) => "row retried",
+                        (0, None) => "row opened",
+                    });
                 }
                 Entry::RowClosed { row, .. } if !open.remove(row) => {
                     self.violated(format!("#{seq} closes a row that is not open (P32)"));
