@@ -87,7 +87,7 @@ impl World {
         }
     }
 
-    /// Counts one of the [`KINDS`](crate::plan::KINDS).
+    /// Counts one of the [`KINDS`](crate::plan::KINDS), or an event that is too rare to be expected in random schedules.
     pub fn count(&self, kind: &'static str) {
         *lock(&self.0.counts).entry(kind).or_default() += 1;
         self.note(kind, 0, || format!("counted: {kind}"));

@@ -120,7 +120,7 @@ pub enum Fault {
 
 /// The names of all counters: first every kind of scheduled or random fault, then the things that the fleet must do at
 /// least once for the checks to be meaningful.
-pub const KINDS: [&str; 54] = [
+pub const KINDS: [&str; 53] = [
     "message lost before its confirm",
     "confirm lost",
     "message repeated",
@@ -170,7 +170,6 @@ pub const KINDS: [&str; 54] = [
     "eviction allowed",
     "row opened",
     "row retried",
-    "row restarted",
     "command found again",
     "sandbox resumed",
     "sandbox forked",

@@ -1,6 +1,6 @@
 //! Runs 300 schedules with every `make test`. `make test-sim` runs a hundred thousand.
 
-use longshore_sim::plan::{Act, AgentPlan, FIRST_HISTORY, Fault, Image, Noise, Plan};
+use longshore_sim::plan::{Act, AgentPlan, FIRST_HISTORY, Fault, Image, Noise, Plan, StorageFault};
 use longshore_sim::runner::{run_all, temp_dir};
 use longshore_sim::schedule;
 
@@ -39,6 +39,26 @@ fn a_replaced_leader_does_not_report_a_live_sandbox_as_missing() {
         let violations = schedule::run(&plan, temp_dir().path(), false).violations;
         assert!(violations.is_empty(), "seed {seed}: {violations:?}");
     }
+}
+
+/// Random faults seldom strike between the steps of a row, so these schedules lose snapshots and hosts all the time.
+#[test]
+fn p32_rows_restart_when_their_files_are_lost() {
+    let has_two_steps = |plan: &Plan| plan.runs.iter().any(|run| run.rows.as_ref().is_some_and(|rows| rows.has_check));
+    let mut restarts = 0;
+    for mut plan in (FIRST..).map(Plan::from_seed).filter(has_two_steps).take(30) {
+        let begins_ms = plan.runs[0].submitted_ms;
+        plan.faults.extend((1..=60).map(|n| {
+            let which = n % plan.workers.len();
+            let removal = Fault::Storage { which, fault: StorageFault::RemoveSnapshot { nth: n % 3 } };
+            (begins_ms + 150 * n as u64, if n == 30 { Fault::CrashHost { which, ms: 40_000 } } else { removal })
+        }));
+        plan.faults.sort_by_key(|(ms, _)| *ms);
+        let report = schedule::run(&plan, temp_dir().path(), false);
+        assert!(report.violations.is_empty(), "{plan}: {:?}", report.violations);
+        restarts += report.faults.get("row restarted").copied().unwrap_or(0);
+    }
+    assert!(restarts > 0, "no row was restarted");
 }
 
 #[test]
