@@ -105,6 +105,8 @@ fn a_row_does_not_wait_for_gpus_that_this_machine_lacks() {
 #[test]
 fn a_killed_run_goes_on_where_it_was() {
     let sandbox = Sandbox::new();
+    // A restarted row counts its attempts from 1 again, so a cache remembers that the test has begun before.
+    let key = longshore_protocol::RunId::new();
     let pipeline = format!(
         r#"
 name: killed
@@ -115,8 +117,9 @@ steps:
     run: echo "$LONGSHORE_ROW_KEY" > /key
   - name: test
     from: answer
+    caches: [{{path: /seen, key: {key}}}]
     run: |
-      if [ "$LONGSHORE_ROW_KEY $LONGSHORE_ATTEMPT" = "4 1" ]; then sleep 600; fi
+      if [ "$LONGSHORE_ROW_KEY" = 4 ] && mkdir /seen/4; then sleep 600; fi
       test "$(cat /key)" = "$LONGSHORE_ROW_KEY"
 "#
     );
