@@ -124,6 +124,14 @@ pub(crate) fn next(record: &Record, event: Event, now: Millis) -> Result<Record,
     Ok(next)
 }
 
+/// Limits a record of an earlier leader to its timeout, counted from `now`. More time can be left only if the clock was
+/// set back between the two terms, when nobody could see it jump.
+pub(crate) fn take_over(record: &mut Record, now: Millis) {
+    if let Running { times_out_at_ms, .. } = &mut record.state {
+        *times_out_at_ms = (now + record.timeout_ms).min(*times_out_at_ms);
+    }
+}
+
 /// The earliest time at which something can be [due], or at which the record is forgotten.
 pub(crate) fn next_deadline(record: &Record) -> Millis {
     match record.state {

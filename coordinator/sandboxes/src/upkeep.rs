@@ -64,6 +64,9 @@ impl Sandboxes {
             unnamed.remove(&place.claim.run);
         }
         self.load_open_builds().await?;
+        for record in &mut records {
+            lifecycle::take_over(record, wall_ms());
+        }
         for sandbox in self.table.load(term.clone(), records) {
             self.attend_in_background(&sandbox);
         }

@@ -41,6 +41,28 @@ fn a_replaced_leader_does_not_report_a_live_sandbox_as_missing() {
     }
 }
 
+/// The next leader finds a sandbox whose timeout seems to be an hour away.
+#[test]
+fn a_sandbox_times_out_although_the_clock_was_set_back_between_two_leaders() {
+    let plan = Plan {
+        seed: 0,
+        runs: Vec::new(),
+        agents: vec![AgentPlan { begins_ms: 3_000, acts: Vec::new(), kills: false }],
+        history: Vec::new(),
+        coordinators: 1,
+        workers: vec![2],
+        image: Image::InRegistry,
+        noise: Noise::default(),
+        faults: vec![
+            (8_000, Fault::KillCoordinator { which: 0, ms: 3_000 }),
+            (9_000, Fault::ClockOfCoordinator { which: 0, by_ms: -3_600_000 }),
+            (20_000, Fault::ClockOfCoordinator { which: 0, by_ms: 3_600_000 }),
+        ],
+    };
+    let violations = schedule::run(&plan, temp_dir().path(), false).violations;
+    assert!(violations.is_empty(), "{violations:?}");
+}
+
 /// Random faults seldom strike between the steps of a row, so these schedules lose snapshots and hosts all the time.
 #[test]
 fn p32_rows_restart_when_their_files_are_lost() {
