@@ -2,10 +2,12 @@
 sandbox behind."""
 
 import os
+import sqlite3
 import subprocess
 import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 
 import httpx
 import pytest
@@ -86,13 +88,18 @@ def test_a_server_on_localhost_can_be_hidden(new_fleet, worker_flags):
         assert out(box, "nproc") == "1"
 
 
-def test_an_idempotency_key_makes_one_sandbox_also_across_a_restart(new_fleet, monkeypatch):
+@pytest.mark.parametrize("is_answer_stored", [True, False])
+def test_an_idempotency_key_makes_one_sandbox_also_across_a_restart(new_fleet, monkeypatch, is_answer_stored):
     fleet = new_fleet().start_worker()
     key = str(uuid.uuid4())
     with ThreadPoolExecutor(3) as pool:
         [only] = set(pool.map(lambda _: Sandbox.create(idempotency_key=key).sandbox_id, range(3)))
     fleet.leader.kill()
     fleet.leader.wait()
+    if not is_answer_stored:
+        # This is what a leader leaves if it dies between storing the sandbox and storing its answer.
+        with closing(sqlite3.connect(next(fleet.home.rglob("coordinator.db")))) as store, store:
+            assert store.execute("DELETE FROM documents WHERE kind = 'sandbox_answer'").rowcount == 1
     fleet.start_coordinator()
     assert Sandbox.create(idempotency_key=key).sandbox_id == only
     with pytest.raises(SandboxException, match="409"):

@@ -72,6 +72,8 @@ pub struct Record {
     pub lost_processes: bool,
     /// Whether the programs of a new sandbox are still being started, so that no client has its id yet.
     pub is_starting: bool,
+    /// Identifies the request that created the sandbox, if it had an idempotency key. Added in format 12.
+    pub request_id: Option<String>,
     /// The runs of the sandbox's former containers, oldest first.
     pub former_runs: Vec<RunId>,
     /// Whether the sandbox is running, paused or ended.
@@ -343,6 +345,8 @@ struct RecordJson {
     lost_processes: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_starting: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    request_id: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     former_runs: Vec<RunId>,
     state: StateJson,
@@ -382,6 +386,7 @@ impl From<RecordJson> for Record {
             retention_ms: record.retention_ms,
             lost_processes: record.lost_processes,
             is_starting: record.is_starting,
+            request_id: record.request_id,
             former_runs: record.former_runs,
             state,
         }
@@ -413,6 +418,7 @@ impl From<Record> for RecordJson {
             retention_ms: record.retention_ms,
             lost_processes: record.lost_processes,
             is_starting: record.is_starting,
+            request_id: record.request_id,
             former_runs: record.former_runs,
             until_ms,
             state,

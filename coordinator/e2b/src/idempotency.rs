@@ -34,6 +34,10 @@ pub(crate) struct Keys {
     locks: parking_lot::Mutex<BTreeMap<String, Weak<Mutex<()>>>>,
 }
 
+/// An extension of a request with a key. It is equal for the tries of one request of one tenant.
+#[derive(Clone)]
+pub(crate) struct RequestId(pub(crate) String);
+
 #[derive(Serialize, Deserialize)]
 struct Answer {
     request_hash: String,
@@ -58,7 +62,7 @@ pub(crate) async fn once(State(keys): State<Arc<Keys>>, request: Request, next: 
     let key = request.headers().get(IDEMPOTENCY_KEY).filter(|_| request.method() == Method::POST);
     let Some((key, caller)) = key.zip(request.extensions().get::<Caller>()) else { return Ok(next.run(request).await) };
     let id = key_id(&caller.own_tenant()?, key.as_bytes())?;
-    let (parts, body) = request.into_parts();
+    let (mut parts, body) = request.into_parts();
     let body = to_bytes(body, BODY_BYTES_MAX).await.map_err(|error| Refusal::invalid(error.to_string()))?;
     let mut fields: Value = parse(&body)?;
     fields.sort_all_objects();
@@ -71,6 +75,7 @@ pub(crate) async fn once(State(keys): State<Arc<Keys>>, request: Request, next: 
         Some(_) => return Err(Refusal::new(StatusCode::CONFLICT, "this Idempotency-Key was used for another request")),
         None => {}
     }
+    parts.extensions.insert(RequestId(hash(&(&id, &request_hash))?));
     let response = next.run(Request::from_parts(parts, Body::from(body))).await;
     if !response.status().is_success() {
         return Ok(response);

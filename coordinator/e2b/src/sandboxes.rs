@@ -21,6 +21,7 @@ use serde_json::{Value, json};
 
 use crate::domain::Domain;
 use crate::error::Refusal;
+use crate::idempotency::RequestId;
 use crate::inside::header;
 use crate::network::Network;
 use crate::settings::{Connect, New, millis};
@@ -76,6 +77,7 @@ pub(crate) async fn create(
     domain: Domain,
     State(sandboxes): SandboxesState,
     Extension(by): By,
+    request_id: Option<Extension<RequestId>>,
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<(StatusCode, Json<Value>), Refusal> {
@@ -83,9 +85,15 @@ pub(crate) async fn create(
     let template = new.template.take().unwrap_or_else(|| "base".to_owned());
     let (patience, _waiting) = Patience::of_request();
     let is_sdk = header(&headers, "user-agent").is_some_and(is_retrying_sdk);
-    let wanted = new.wanted(if is_sdk { patience.strict() } else { patience })?;
-    let creating = Arc::clone(&sandboxes);
-    let sandbox = sandboxes.term().await?.finish(async move { creating.create(&by, &template, wanted).await }).await?;
+    let mut wanted = new.wanted(if is_sdk { patience.strict() } else { patience })?;
+    wanted.request_id = request_id.map(|Extension(RequestId(id))| id);
+    let term = sandboxes.term().await?;
+    let sandbox = if let Some(inherited) = wanted.request_id.as_deref().and_then(|id| sandboxes.inherited(id)) {
+        inherited
+    } else {
+        let creating = Arc::clone(&sandboxes);
+        term.finish(async move { creating.create(&by, &template, wanted).await }).await?
+    };
     Ok((StatusCode::CREATED, Json(described(&sandboxes, &domain, &sandbox.record()))))
 }
 

@@ -84,6 +84,7 @@ impl New {
             ports: network.ports(),
             extras: self.longshore,
             patience,
+            request_id: None,
         })
     }
 }

@@ -43,6 +43,7 @@ impl Sandboxes {
         let mut template = self.bare_template(tenant, &container.image);
         template.container = container;
         let wanted = Wanted {
+            request_id: None,
             timeout_ms,
             on_timeout: OnTimeout::End,
             env: [].into(),

@@ -225,6 +225,7 @@ mod tests {
             retention_ms: None,
             lost_processes: false,
             is_starting: false,
+            request_id: None,
             state,
         }
     }

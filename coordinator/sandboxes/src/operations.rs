@@ -86,8 +86,19 @@ impl Sandboxes {
         takes_spares: bool,
     ) -> Result<Arc<Sandbox>, SandboxError> {
         let began = Instant::now();
-        let Wanted { timeout_ms, on_timeout, env, metadata, egress, ports, sizes, retention_ms, patience, extras } =
-            wanted;
+        let Wanted {
+            timeout_ms,
+            on_timeout,
+            env,
+            metadata,
+            egress,
+            ports,
+            sizes,
+            retention_ms,
+            patience,
+            extras,
+            request_id,
+        } = wanted;
         check_timeout(timeout_ms)?;
         if on_timeout == OnTimeout::Store {
             check_storable(&template.container)?;
@@ -126,6 +137,7 @@ impl Sandboxes {
                 retention_ms,
                 lost_processes: false,
                 former_runs: Vec::new(),
+                request_id: request_id.clone(),
                 is_starting: template.service.is_some()
                     || template.setup.is_some()
                     || launch.container.equipment.may_have_programs(),

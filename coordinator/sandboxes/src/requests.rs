@@ -32,6 +32,8 @@ pub struct Wanted {
     pub patience: Patience,
     /// `None` for a client of E2B, which needs bash.
     pub extras: Option<Box<Extras>>,
+    /// See [`Sandboxes::inherited`](crate::Sandboxes::inherited).
+    pub request_id: Option<String>,
 }
 
 /// How a paused sandbox is resumed. If the sandbox is already running, only the timeout applies.

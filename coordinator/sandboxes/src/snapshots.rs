@@ -48,6 +48,7 @@ impl Sandboxes {
         let template = template_of(&record, TemplateName::random(), files.clone());
         let Record { on_timeout, metadata, reach, ports, retention_ms, .. } = Record::clone(&record);
         let like_parent = Wanted {
+            request_id: None,
             timeout_ms,
             on_timeout,
             env: [].into(),

@@ -28,6 +28,8 @@ const FORMER_RUNS_MAX: usize = 10;
 #[derive(Default)]
 pub(crate) struct Table {
     all: Mutex<BTreeMap<String, Arc<Sandbox>>>,
+    /// The ids of the sandboxes that earlier leaders have created, by their [`Record::request_id`].
+    inherited: Mutex<BTreeMap<String, String>>,
     /// This coordinator's current term as the leader. It is set only after the sandbox records have been loaded into
     /// `all`.
     term: watch::Sender<Option<Term>>,
@@ -100,6 +102,8 @@ impl Sandbox {
 impl Table {
     /// Fills the table when this node becomes the leader.
     pub(crate) fn load(&self, term: Term, records: Vec<Record>) -> Vec<Arc<Sandbox>> {
+        let by_request = |record: &Record| Some((record.request_id.clone()?, record.id.clone()));
+        *self.inherited.lock() = records.iter().filter_map(by_request).collect();
         let entry = |record: Record| (record.id.clone(), Sandbox::new(record, term.clone()));
         *self.all.lock() = records.into_iter().map(entry).collect();
         let loaded = self.all();
@@ -111,6 +115,7 @@ impl Table {
     pub(crate) fn unload(&self) {
         self.term.send_replace(None);
         self.all.lock().clear();
+        self.inherited.lock().clear();
     }
 
     /// The current term of leadership. `None` while this node is not the leader, or has not loaded the records yet.
@@ -130,6 +135,14 @@ impl Table {
 }
 
 impl Sandboxes {
+    /// The live sandbox that an earlier leader has created for this request. That leader may have died before it could
+    /// store its response, so the client's next try must not create a second sandbox.
+    pub fn inherited(&self, request_id: &str) -> Option<Arc<Sandbox>> {
+        let id = self.table.inherited.lock().get(request_id)?.clone();
+        let sandbox = self.table.all.lock().get(&id)?.clone();
+        sandbox.check_exists().is_ok().then_some(sandbox)
+    }
+
     /// Returns the current term of leadership. If this node is not the leader, waits a few seconds for it to take over.
     pub async fn term(&self) -> Result<Term, SandboxError> {
         let mut term = self.table.term.subscribe();
