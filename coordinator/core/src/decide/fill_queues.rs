@@ -286,6 +286,7 @@ impl Core {
             capacity,
             used,
             capabilities: worker.hello.all_capabilities(),
+            pull: worker.hello.pull,
             queued: self.fleet.queues.len(&JobQueue::Worker(id.clone())),
         });
         let former_pool = self.slots.of_worker(id).map(|slots| &slots.pool);

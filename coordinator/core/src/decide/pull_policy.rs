@@ -1,6 +1,5 @@
 //! Decides which copy of an image a run accepts, and when the run must pin the image for all its steps (P24).
 
-use longshore_protocol::PoolName;
 use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::pull::{ImageKey, ImageRules, PinnedImage, PullPolicy};
 
@@ -53,7 +52,7 @@ impl Core {
     /// is used only by one step without children is left to that step's worker, which saves a pull on a second host.
     pub(super) fn must_pin(&self, run: &Run, step: usize, name: &ImageName) -> bool {
         let own = run.planned(step).spec.features.pull;
-        if own.or_else(|| self.default_policy(&name.pool)).is_none() {
+        if own.or_else(|| self.slots.default_policy(&name.pool)).is_none() {
             return false;
         }
         // Resolving is also how an image is pulled without holding a slot.
@@ -83,18 +82,12 @@ impl Core {
     pub(super) fn rules_to_resolve(&self, run: &Run, step: usize, name: &ImageName) -> ImageRules {
         let own = run.planned(step).spec.features.pull;
         let of_steps = run.policies_for(name).chain([own]).map(|policy| run.rules_with(policy));
-        let default = self.default_policy(&name.pool);
+        let default = self.slots.default_policy(&name.pool);
         of_steps.fold(ImageRules::default(), |all, one| ImageRules {
             policy: all.policy.into_iter().chain(one.policy.or(default)).min(),
             required: all.required || one.required,
             ..all
         })
-    }
-
-    /// The strictest `--pull` of a pool's live workers. `None` if all of them are older than 0.4.0.
-    fn default_policy(&self, pool: &PoolName) -> Option<PullPolicy> {
-        let workers = self.state.workers.values().filter(|worker| worker.alive && worker.hello.pool == *pool);
-        workers.filter_map(|worker| worker.hello.pull).min()
     }
 
     /// P28: the capabilities that a step's worker needs in order to obey the run's pins. Workers of 0.1.0 ignore all

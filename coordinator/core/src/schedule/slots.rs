@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use longshore_protocol::capabilities::{Capabilities, Capability};
 use longshore_protocol::capacity::{Capacity, Size};
+use longshore_protocol::pull::PullPolicy;
 use longshore_protocol::{EngineId, PoolName, WorkerId};
 
 /// The slots of all live workers, by worker and by pool.
@@ -24,8 +25,34 @@ pub(crate) struct Slots {
     /// By pool: all workers, the one with the least [load](WorkerSlots::load) first.
     by_load: BTreeMap<PoolName, BTreeSet<(isize, WorkerId)>>,
     /// For each pool, the number of workers with each combination of capacity and capabilities. Only workers that are
-    /// accepting jobs and have reported their capacity are counted. INVARIANT: no count is 0.
-    kinds: BTreeMap<PoolName, BTreeMap<(Capacity, Capabilities), usize>>,
+    /// accepting jobs and have reported their capacity are counted.
+    kinds: Census<(Capacity, Capabilities)>,
+    /// For each pool, the number of workers with each pull policy.
+    policies: Census<PullPolicy>,
+}
+
+/// For each pool, the number of workers that have each value of a property. INVARIANT: no count is 0.
+type Census<T> = BTreeMap<PoolName, BTreeMap<T, usize>>;
+
+/// Updates a census after a worker has changed. `property` returns `None` for a worker that is not counted.
+fn recount<T: Ord>(
+    census: &mut Census<T>,
+    before_and_now: [Option<&WorkerSlots>; 2],
+    property: impl Fn(&WorkerSlots) -> Option<T>,
+) {
+    let [before, now] = before_and_now.map(|slots| slots.and_then(|slots| Some((&slots.pool, property(slots)?))));
+    if before == now {
+        return;
+    }
+    if let Some((pool, value)) = before
+        && let Some(counts) = census.get_mut(pool)
+        && let Some(count) = counts.remove(&value).filter(|count| *count > 1)
+    {
+        counts.insert(value, count - 1);
+    }
+    if let Some((pool, value)) = now {
+        *census.entry(pool.clone()).or_default().entry(value).or_default() += 1;
+    }
 }
 
 /// The capabilities and total resources that make a worker eligible for a step, regardless of its current load.
@@ -61,6 +88,8 @@ pub(crate) struct WorkerSlots {
     pub(crate) capacity: Capacity,
     /// The resources that the owned attempts and queued jobs take.
     pub(crate) used: Size,
+    /// The worker's `--pull`. Workers before 0.4.0 have none.
+    pub(crate) pull: Option<PullPolicy>,
 }
 
 /// The totals over a pool's live workers.
@@ -146,7 +175,8 @@ impl Slots {
         if before == now {
             return before;
         }
-        self.count_kinds(before.as_ref(), now.as_ref());
+        recount(&mut self.kinds, [before.as_ref(), now.as_ref()], WorkerSlots::kind);
+        recount(&mut self.policies, [before.as_ref(), now.as_ref()], |slots| slots.pull);
         if let Some(before) = &before {
             let pool = self.pools.entry(before.pool.clone()).or_default();
             pool.workers -= 1;
@@ -190,20 +220,9 @@ impl Slots {
         before
     }
 
-    fn count_kinds(&mut self, before: Option<&WorkerSlots>, now: Option<&WorkerSlots>) {
-        let [before, now] = [before, now].map(|slots| slots.and_then(|slots| Some((&slots.pool, slots.kind()?))));
-        if before == now {
-            return;
-        }
-        if let Some((pool, kind)) = before
-            && let Some(kinds) = self.kinds.get_mut(pool)
-            && let Some(count) = kinds.remove(&kind).filter(|count| *count > 1)
-        {
-            kinds.insert(kind, count - 1);
-        }
-        if let Some((pool, kind)) = now {
-            *self.kinds.entry(pool.clone()).or_default().entry(kind).or_default() += 1;
-        }
+    /// The strictest `--pull` of a pool's live workers. `None` if all of them are older than 0.4.0.
+    pub(crate) fn default_policy(&self, pool: &PoolName) -> Option<PullPolicy> {
+        self.policies.get(pool)?.keys().next().copied()
     }
 
     /// Computes what a worker must have to get a step of this size. A step goes to a host that is large enough, if its

@@ -1,7 +1,7 @@
 //! Pull policies, and registries that limit the rate of pulls (P24).
 
-use longshore_core::Decision;
 use longshore_core::journal::RetryCause;
+use longshore_core::{CoreConfig, Decision};
 use longshore_pipeline::Pipeline;
 use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::control::Control;
@@ -58,6 +58,26 @@ fn p24_steps_that_share_an_image_get_one_content_by_the_strictest_policy() {
     assert!(!orders(&core.ticks(3)).contains(&"b: look".to_owned()), "another host's copy may be stale");
     let jobs = core.resolve("a", run, Some(image())).jobs();
     assert_eq!(jobs.iter().map(|(_, job)| job.images.pinned["base"].image).collect::<Vec<_>>(), [image(); 2]);
+}
+
+#[test]
+fn p24_a_pool_has_the_strictest_policy_of_its_live_workers() {
+    let mut core = fleet(PullPolicy::Missing);
+    let capabilities = Capabilities::of_this_version();
+    core.join_saying("c", Hello { capabilities, pull: Some(PullPolicy::Always), ..hello("c", 2, Vec::new()) });
+    let policy_of_next_run = |core: &mut TestCore| {
+        let commands = core.submit(vec![step("x"), step("y")]).1.commands();
+        let [(_, Control::Resolve { images, .. })] = &commands[..] else { panic!("{commands:?}") };
+        images.policy
+    };
+    assert_eq!(policy_of_next_run(&mut core), Some(PullPolicy::Always));
+
+    // The leases of `b` and `c` end. `a` has the same policy as `b`.
+    for _ in 0..=CoreConfig::default().lease_ticks {
+        core.heartbeat("a", Vec::new());
+        core.ticks(1);
+    }
+    assert_eq!(policy_of_next_run(&mut core), Some(PullPolicy::Missing));
 }
 
 #[test]
