@@ -55,6 +55,12 @@ impl Checker<'_> {
         if snapshot.as_ref().is_some_and(|snapshot| !is_owners(snapshot)) {
             self.violated(format!("{name}: {snapshot:?} is not its owner's (P12)"));
         }
+        // A retry would hide this loss. An exclusive step's container ends with its lease, also while its worker is down.
+        let is_lost_in_restart =
+            matches!(outcome, Outcome::Infra { reason, .. } if reason.contains("did not survive the worker's restart"));
+        if is_lost_in_restart && !step.exclusive && !self.plan.may_end_containers() {
+            self.violated(format!("{name}: its restarted worker did not find its container (P10, P19)"));
+        }
         let ran_for_its_step = !(self.is_rebuild(execution) || (*cached && step.cache.is_some()));
         // A detached attempt keeps running for other runs after its own run has settled. Its own run no longer keeps
         // files for it, and may be retried.

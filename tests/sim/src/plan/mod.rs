@@ -138,6 +138,19 @@ impl Plan {
             }
     }
 
+    /// Whether a fault strikes a host or its Engine, and so may end a container. Killing a worker does not.
+    pub fn may_end_containers(&self) -> bool {
+        self.faults.iter().any(|(_, fault)| {
+            matches!(
+                fault,
+                Fault::CrashHost { .. }
+                    | Fault::RestartEngine { .. }
+                    | Fault::EngineError { .. }
+                    | Fault::Storage { fault: StorageFault::CrashInTransfer { .. }, .. }
+            )
+        })
+    }
+
     /// Whether the schedule has no faults.
     pub fn is_quiet(&self) -> bool {
         self.noise == Noise::default() && self.faults.is_empty()
