@@ -84,7 +84,13 @@ impl Row for Batch {
             "rows-patch-user",
             "1,000 rows that change files and run Python, as an ordinary user who may use Docker",
         ),
-        figure("rows-touch", "1,000 rows that only touch a file of their parent, as root", 25.0),
+        Figure {
+            limit: Some(
+                "Each row still starts a shell, has its container reset, and is saved in the journal. The goal is \
+                 within the variation between runs",
+            ),
+            ..figure("rows-touch", "1,000 rows that only touch a file of their parent, as root", 25.0)
+        },
         Figure {
             baseline: "the same rows without a network",
             ..figure("rows-allow", "1,000 rows that only touch a file, with an allow list", 0.8)

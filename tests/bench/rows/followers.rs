@@ -32,9 +32,11 @@ impl Row for Followers {
         title: "chain of 200 steps while 200 clients follow a log of its run, 50 lines a second",
         unit: "s",
         baseline: "the same chain with no client following a log",
-        // This margin is smaller than the variation between runs of the baseline.
         goal: Goal::RatioAtMost(1.1),
-        limit: None,
+        limit: Some(
+            "The coordinator sends each line 200 times, on the cores that also run the chain. The goal's margin is \
+             smaller than the variation between runs of the baseline",
+        ),
     }];
 
     async fn set_up(testbed: &Testbed) -> Result<Self> {

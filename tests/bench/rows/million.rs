@@ -49,7 +49,11 @@ impl Row for Million {
             unit: "",
             baseline: "Longshore with 10,000 rows",
             goal: Goal::AtLeast(0.9),
-            limit: None,
+            limit: Some(
+                "The figure compares two periods of one run that are more than ten minutes apart. Both cores are busy, \
+                 so it follows any change in the machine's speed. The profile does not separate such a change from the \
+                 cost of a larger database",
+            ),
         },
         Figure {
             name: "million-restart",

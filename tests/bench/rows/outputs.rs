@@ -30,6 +30,10 @@ const COPIES: Figure = Figure {
     name: "outputs-copies",
     title: "passing a 100 MB output, compared with only the two `docker cp` commands",
     baseline: "`docker cp` out of one container and into another",
+    limit: Some(
+        "More than half of the time goes to packing, hashing and storing the output. Longshore's time also includes \
+         starting the second container, which this baseline leaves out",
+    ),
     ..WHOLE
 };
 
