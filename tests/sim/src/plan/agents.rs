@@ -44,15 +44,8 @@ impl Plan {
     /// Whether this plan's faults may end a sandbox before its timeout. A sandbox must survive every fault of the
     /// coordinator, store, broker, worker and network.
     pub fn may_lose_sandboxes(&self) -> bool {
-        self.faults.iter().any(|(_, fault)| {
-            matches!(
-                fault,
-                Fault::CrashHost { .. }
-                    | Fault::RestartEngine { .. }
-                    | Fault::EngineError { .. }
-                    | Fault::Storage { .. }
-                    | Fault::ClockOfCoordinator { .. }
-            )
-        })
+        let is_storage_or_clock =
+            |fault: &Fault| matches!(fault, Fault::Storage { .. } | Fault::ClockOfCoordinator { .. });
+        self.may_end_containers() || self.faults.iter().any(|(_, fault)| is_storage_or_clock(fault))
     }
 }
