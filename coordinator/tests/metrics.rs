@@ -21,6 +21,20 @@ fn families(text: &str) -> BTreeSet<(String, String)> {
     types.filter_map(|line| line.split_once(' ')).map(|(name, kind)| (name.to_owned(), kind.to_owned())).collect()
 }
 
+async fn metrics(fleet: &Fleet) -> String {
+    String::from_utf8(fleet.text("/metrics").await).unwrap()
+}
+
+/// Waits until the metrics have this line.
+async fn counted(fleet: &Fleet, line: &str) {
+    support::wait_for(line, async {
+        while !metrics(fleet).await.lines().any(|exported| exported == line) {
+            tokio::task::yield_now().await;
+        }
+    })
+    .await;
+}
+
 #[tokio::test]
 async fn the_documented_metrics_are_exactly_the_exported_ones() {
     let recorder = PrometheusBuilder::new().set_buckets(&[0.01, 1.0]).unwrap().install_recorder().unwrap();
@@ -35,17 +49,10 @@ async fn the_documented_metrics_are_exactly_the_exported_ones() {
         worker.run_job(&job).await;
     }
     fleet.settled(run).await;
-    // P1: a task of its own counts the dead letter, so wait for it.
-    let text = support::wait_for("the dead letter's count", async {
-        loop {
-            let text = String::from_utf8(fleet.text("/metrics").await).unwrap();
-            if text.lines().any(|line| line == "longshore_dead_letters_total{queue=\"events\"} 1") {
-                break text;
-            }
-            tokio::task::yield_now().await;
-        }
-    })
-    .await;
+    // A task of its own counts the dead letter (P1), and a run's end is readable in the store before it is counted.
+    counted(&fleet, "longshore_dead_letters_total{queue=\"events\"} 1").await;
+    counted(&fleet, "longshore_runs_total{outcome=\"passed\"} 1").await;
+    let text = metrics(&fleet).await;
     let documented: BTreeSet<_> = METRICS
         .iter()
         // This fleet has no repository.
@@ -62,7 +69,6 @@ async fn the_documented_metrics_are_exactly_the_exported_ones() {
     assert_eq!(families(&text), documented);
     let value =
         |series: &str| text.lines().find_map(|line| line.strip_prefix(series)).unwrap_or_else(|| panic!("no {series}"));
-    assert_eq!(value("longshore_runs_total{outcome=\"passed\"} "), "1");
     assert_eq!(value("longshore_steps_total{outcome=\"passed\"} "), "2");
     assert_eq!(value("longshore_queue_to_start_seconds_count "), "2");
     assert_eq!(value("longshore_pool_wait_seconds_count{pool=\"default\"} "), "2");
