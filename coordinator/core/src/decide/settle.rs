@@ -61,12 +61,16 @@ impl Core {
         let step = self.state.step(id, index);
         let attempt = step.attempts.last().expect("a step whose attempt ended has one");
         let outcome = attempt.outcome();
-        match (self.retry_cause(id, index, attempt), cancelled, outcome) {
+        let cause = self.retry_cause(id, index, attempt);
+        // No step starts from the files of an `infra` attempt. It has files if its worker reported another outcome.
+        if (cause.is_some() && cancelled.is_none()) || outcome.as_ref().is_some_and(Outcome::is_infra) {
+            self.discard_failed_files(AttemptKey { run: id, step: index, attempt: step.last() }, out);
+        }
+        match (cause, cancelled, outcome) {
             (Some(cause), None, _) => {
                 let wait = self.backoff(id, index, cause);
                 let execution = step.execution;
                 let retried = Entry::Retried { run: id, execution, because: cause, not_before_ms: now + wait };
-                self.discard_failed_files(AttemptKey { run: id, step: index, attempt: step.last() }, out);
                 self.append(retried, now, out);
             }
             // P13: a cancelled step is not retried.

@@ -191,7 +191,8 @@ fn every_run_settles_and_leaves_no_snapshot() {
         }
         println!("seed {seed}\n{file}");
         let mut world = World { core, dice, jobs: Vec::new(), removed: BTreeSet::new() };
-        let (run, submitted) = world.core.submit_file(&file);
+        let run = format!("{seed:032x}").parse().unwrap();
+        let submitted = world.core.submit_file_as(run, &file);
         world.follow(&submitted);
         world.settle(run, &file);
         for only in [&[NotPassed::Failed][..], &[NotPassed::NotRun], &[]] {

@@ -10,7 +10,7 @@ use longshore_core::view::RowView;
 use longshore_protocol::control::Control;
 use longshore_protocol::job::{Handover, Job};
 use longshore_protocol::outcome::InfraCause;
-use longshore_protocol::{InfraStage, Outcome, RunId};
+use longshore_protocol::{InfraStage, Outcome, RunId, SnapshotId};
 
 use crate::harness::{FAILED, ReadDecision, TestCore, claim_of, engine_failure, image, names, outputs};
 
@@ -19,13 +19,14 @@ struct Batch {
     core: TestCore,
     jobs: VecDeque<Job>,
     ran: Vec<Job>,
+    removed: Vec<SnapshotId>,
 }
 
 impl Batch {
     fn new() -> Self {
         let mut core = TestCore::new();
         core.join_newest("a", 2);
-        Self { core, jobs: VecDeque::new(), ran: Vec::new() }
+        Self { core, jobs: VecDeque::new(), ran: Vec::new(), removed: Vec::new() }
     }
 
     fn does(&mut self, what: impl FnOnce(&mut TestCore) -> Decision) {
@@ -36,8 +37,10 @@ impl Batch {
     fn follow(&mut self, decision: &Decision) {
         self.jobs.extend(decision.jobs().into_iter().map(|(_, job)| job));
         for (_, command) in decision.commands() {
-            if let Control::Resolve { run, .. } = command {
-                self.does(|core| core.resolve("a", run, Some(image())));
+            match command {
+                Control::RemoveSnapshot { snapshot } => self.removed.push(snapshot),
+                Control::Resolve { run, .. } => self.does(|core| core.resolve("a", run, Some(image()))),
+                _ => {}
             }
         }
     }
@@ -394,6 +397,20 @@ fn p32_a_step_that_had_passed_does_not_fail_by_a_restart_and_restarts_are_limite
         assert_eq!(ran.iter().filter(|name| *name == "answer#1").count(), 4);
         assert_eq!((batch.verdicts(run, "answer"), batch.verdicts(run, "test")), (expected.into(), expected.into()));
     }
+}
+
+#[test]
+fn p32_a_failure_that_is_not_scored_leaves_no_snapshot() {
+    let mut batch = Batch::new();
+    let run = batch.submit(&format!("{ANSWER_AND_TEST}\n- {{name: report, from: answer, when: always}}"));
+    batch.finish_by_turn(run, |name, turn| match (name, turn) {
+        ("test#1", 0) => files_not_found(),
+        ("answer#1", 1..) => FAILED,
+        _ => Outcome::Passed,
+    });
+    assert_eq!(batch.verdicts(run, "answer"), "i");
+    let committed = batch.results(run, "answer")[0].view.attempts[0].snapshot.as_ref().unwrap();
+    assert!(batch.removed.contains(committed), "{committed} is not among {:?}", batch.removed);
 }
 
 #[test]

@@ -39,6 +39,12 @@ impl TestCore {
 
     /// Submits a file with these keys. Its steps have an image and a command unless they say otherwise.
     pub(crate) fn submit_file(&mut self, keys: &str) -> (RunId, Decision) {
+        let run = RunId::new();
+        (run, self.submit_file_as(run, keys))
+    }
+
+    /// Like `submit_file`, for a test that must be repeatable: a run's id decides the jitter of its backoffs.
+    pub(crate) fn submit_file_as(&mut self, run: RunId, keys: &str) -> Decision {
         let with_command = |line: &str| match line.trim_start().strip_prefix("- {") {
             Some(rest) if !line.contains("run:") => format!("  - {{run: make, {rest}\n"),
             Some(rest) => format!("  - {{{rest}\n"),
@@ -48,8 +54,7 @@ impl TestCore {
             format!("name: p\ndefaults: {{image: base}}\n{}", keys.lines().map(with_command).collect::<String>());
         let pipeline = parse("p.yaml", &file).unwrap_or_else(|errors| panic!("{errors}"));
         self.now += 1;
-        let run = RunId::new();
-        (run, self.submit_pipeline(run, "t", pipeline))
+        self.submit_pipeline(run, "t", pipeline)
     }
 
     /// Runs a job on `a`, which commits the files that the job asks for.
