@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use longshore_core::view::RunOutcome;
 use longshore_protocol::{Outcome, RunId};
+use longshore_tests::engine::docker;
 use longshore_tests::{Fleet, services};
 
 use self::proxy::{ExecMode, Proxy};
@@ -18,7 +19,7 @@ use self::proxy::{ExecMode, Proxy};
 #[allow(dead_code, missing_docs, unreachable_pub)] // written for another crate's tests
 mod proxy;
 
-/// The first attempt ignores TERM and never ends by itself; the second one ends after a second.
+/// The first attempt ignores TERM and never ends by itself; the second one ends when the test has seen it.
 const DEPLOY: &str = r#"
 name: deploys
 steps:
@@ -28,8 +29,7 @@ steps:
     run: |
       trap '' TERM
       echo "fence $LONGSHORE_FENCE"
-      test "$LONGSHORE_FENCE" != 1 || while :; do sleep 1; done
-      sleep 1
+      until test -e /seen; do sleep 1; done
 "#;
 
 /// When an attempt had processes, in seconds since the host's start.
@@ -52,7 +52,6 @@ struct ProcessWatch {
 /// heartbeats of 4 s each. The shortest lease would tolerate only one.
 const LEASE_SECS: u32 = 24;
 
-/// An attempt's processes live for seconds, so none is missed.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 impl ProcessWatch {
@@ -61,7 +60,8 @@ impl ProcessWatch {
         let watching = std::thread::spawn(move || {
             let run = format!("LONGSHORE_RUN={run}");
             let mut seen = BTreeMap::new();
-            while let Err(mpsc::RecvTimeoutError::Timeout) = stopped.recv_timeout(LOOK_EVERY) {
+            loop {
+                let is_last_look = stopped.recv_timeout(LOOK_EVERY) != Err(mpsc::RecvTimeoutError::Timeout);
                 let now = uptime();
                 let mut alive = Vec::new();
                 for (fence, began) in processes_of(&run) {
@@ -72,13 +72,15 @@ impl ProcessWatch {
                 }
                 alive.dedup();
                 assert!(alive.len() < 2, "attempts {alive:?} run at once");
+                if is_last_look {
+                    return seen;
+                }
             }
-            seen
         });
         Self { stop, watching }
     }
 
-    /// The lifetime of each attempt, by its fencing token.
+    /// Looks once more, and returns the lifetime of each attempt, by its fencing token.
     fn finish(self) -> BTreeMap<u32, Lifetime> {
         drop(self.stop);
         self.watching.join().expect("never two at once")
@@ -139,8 +141,10 @@ async fn never_runs_twice_at_once(fault: Fault) {
     }
     let failed = uptime();
 
-    fleet.run(run).settles(RunOutcome::Passed).await;
+    fleet.run(run).prints("deploy", "fence 2").await;
     let seen = watch.finish();
+    docker(fleet.engine_of("two"), &["exec", &fleet.run(run).container("deploy").await, "touch", "/seen"]);
+    fleet.run(run).settles(RunOutcome::Passed).await;
     let [first, second] = [seen[&1], seen[&2]];
     let ended = first.to - failed;
     let retried = second.from - failed;
