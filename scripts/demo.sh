@@ -43,6 +43,10 @@ remove_snapshots() {
             docker_cli rmi -f "$image" >/dev/null 2>&1 || true
         done
     done
+    # A snapshot that was still in use when it was removed waits here for the next worker. Without -f, one in use stays.
+    for image in $(docker_cli images --format '{{.Repository}}:{{.Tag}}' longshore-removed 2>/dev/null); do
+        docker_cli rmi "$image" >/dev/null 2>&1 || true
+    done
 }
 
 stop() {
