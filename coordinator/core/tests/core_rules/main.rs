@@ -48,6 +48,7 @@ mod conditions;
 mod inputs_and_values;
 mod random_pipelines;
 mod row_images;
+mod row_restarts;
 mod rows;
 
 // Steps that need not run.

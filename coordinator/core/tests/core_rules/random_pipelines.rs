@@ -1,18 +1,15 @@
 //! Random pipelines with conditions, values, computed matrices, approvals and rows, under failures, lost files, cancels,
 //! retries and new leaders. Whatever happens, a run settles, the journal replays, and no snapshot stays.
 
-use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use longshore_core::Decision;
 use longshore_core::journal::{Input, NotPassed};
-use longshore_protocol::control::Control;
-use longshore_protocol::job::{Base, Job};
+use longshore_protocol::job::Base;
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::output::Offsets;
-use longshore_protocol::{Outcome, RunId, SnapshotId};
+use longshore_protocol::{Outcome, RunId};
 
-use crate::harness::{FAILED, ReadDecision, TestCore, claim_of, engine_failure, image, outputs};
+use crate::harness::{Batch, FAILED, TestCore, claim_of, engine_failure, outputs};
 
 /// `RANDOM_PIPELINES=20000` tries more.
 const SEEDS: u64 = 400;
@@ -85,86 +82,72 @@ fn rows(dice: &mut Dice) -> String {
     file + &format!("- {{name: last, needs: [r{}], {}}}\n", dice.below(members), when[dice.below(5)])
 }
 
-/// The core, and what its one worker has.
+/// A core with one worker, and the dice that decide what happens to them.
 struct World {
-    core: TestCore,
+    batch: Batch,
     dice: Dice,
-    jobs: Vec<Job>,
-    removed: BTreeSet<SnapshotId>,
 }
 
 impl World {
-    fn follow(&mut self, decision: &Decision) {
-        self.jobs.extend(decision.jobs().into_iter().map(|(_, job)| job));
-        for (_, command) in decision.commands() {
-            match command {
-                Control::RemoveSnapshot { snapshot } => drop(self.removed.insert(snapshot)),
-                Control::Resolve { run, .. } => self.does(|core| core.resolve("a", run, Some(image()))),
-                _ => {}
-            }
-        }
-    }
-
-    fn does(&mut self, what: impl FnOnce(&mut TestCore) -> Decision) {
-        let decision = what(&mut self.core);
-        self.follow(&decision);
-    }
-
     fn end_a_job(&mut self) {
-        let job = self.jobs.swap_remove(self.dice.below(self.jobs.len()));
+        let job = self.batch.jobs.swap_remove_back(self.dice.below(self.batch.jobs.len())).unwrap();
         let values = outputs("out", &[("list", ["[]", "[1]", "[1, 2]", "[1, 2]", "no list"][self.dice.below(5)])]);
-        self.does(|core| core.accept("a", &claim_of(&job)));
+        self.batch.does(|core| core.accept("a", &claim_of(&job)));
         let outcome = match (self.dice.below(12), &job.base) {
             (0, Base::Parent { snapshot, .. }) => {
-                self.removed.extend(snapshot.clone());
-                return self.does(|core| core.files_not_found("a", &claim_of(&job)));
+                self.batch.removed.extend(snapshot.clone());
+                return self.batch.does(|core| core.files_not_found("a", &claim_of(&job)));
             }
             (1, _) => engine_failure(),
-            (5, _) if self.core.run_summary(job.run).unwrap().cancelling && !job.hands_over_failed => {
+            (5, _) if self.batch.core.run_summary(job.run).unwrap().cancelling && !job.hands_over_failed => {
                 Outcome::Cancelled { by: CancelledBy::User }
             }
             (2..=4, _) => FAILED,
             _ => Outcome::Passed,
         };
-        self.does(|core| core.hand_out(&job, outcome, values));
+        self.batch.does(|core| core.hand_out(&job, outcome, values));
     }
 
     /// Returns whether a log was closed.
     fn copy_a_log(&mut self) -> bool {
-        self.core.logs_to_copy().into_iter().any(|(claim, _)| {
-            let decision = self.core.input(&Input::LogCopied { claim, stored: Offsets::default(), whole: true });
-            self.follow(&decision);
+        self.batch.core.logs_to_copy().into_iter().any(|(claim, _)| {
+            let decision = self.batch.core.input(&Input::LogCopied { claim, stored: Offsets::default(), whole: true });
+            self.batch.follow(&decision);
             !decision.entries.is_empty()
         })
     }
 
     fn settle(&mut self, run: RunId, file: &str) {
-        while self.core.run_outcome(run).is_none() {
-            let steps = self.core.run_view(run).unwrap().steps;
+        while self.batch.core.run_outcome(run).is_none() {
+            let steps = self.batch.core.run_view(run).unwrap().steps;
             let asking: Vec<_> =
                 steps.iter().filter(|it| it.awaits_approval.is_some()).map(|it| it.execution).collect();
             match self.dice.below(40) {
-                0 => self.does(|core| core.input(&Input::Cancel { run, by: CancelledBy::User })),
-                1 => self.does(TestCore::restart),
+                0 => self.batch.does(|core| core.input(&Input::Cancel { run, by: CancelledBy::User })),
+                1 => self.batch.does(TestCore::restart),
                 2 => {
                     let steps = vec![steps[self.dice.below(steps.len())].execution];
-                    self.does(|core| core.input(&Input::CancelSteps { run, steps }));
+                    self.batch.does(|core| core.input(&Input::CancelSteps { run, steps }));
                 }
-                _ if !self.jobs.is_empty() => self.end_a_job(),
+                _ if !self.batch.jobs.is_empty() => self.end_a_job(),
                 _ if !asking.is_empty() => {
-                    self.does(|core| core.input(&Input::Approve { run, steps: asking, by: String::new() }));
+                    self.batch.does(|core| core.input(&Input::Approve { run, steps: asking, by: String::new() }));
                 }
                 // A row cannot close until the driver has copied the logs for its followers (steps that reuse an
                 // identical step's result).
                 _ if self.copy_a_log() => {}
                 _ => {
-                    assert!(self.core.next_wakeup().is_some(), "stuck: {file}{:#?}", self.core.run_view(run));
-                    self.does(TestCore::wake);
+                    assert!(
+                        self.batch.core.next_wakeup().is_some(),
+                        "stuck: {file}{:#?}",
+                        self.batch.core.run_view(run)
+                    );
+                    self.batch.does(TestCore::wake);
                 }
             }
         }
-        let steps = self.core.run_view(run).unwrap().steps;
-        let of_rows = self.core.rows.results.values();
+        let steps = self.batch.core.run_view(run).unwrap().steps;
+        let of_rows = self.batch.core.rows.results.values();
         assert!(of_rows.clone().all(|row| row.verdict.is_some()), "a row is open: {file}");
         let counted: u64 = steps.iter().filter_map(|step| Some(step.rows.as_ref()?.counts.results())).sum();
         assert_eq!(counted, of_rows.len() as u64, "{file}");
@@ -173,7 +156,10 @@ impl World {
             .chain(of_rows.map(|row| &row.view))
             .flat_map(|step| step.rebuilds.iter().flat_map(|it| &it.attempts).chain(&step.attempts));
         for snapshot in attempts.filter_map(|attempt| attempt.snapshot.as_ref()) {
-            assert!(snapshot.is_cached() || self.removed.contains(snapshot), "{snapshot} stays: {file}{steps:#?}");
+            assert!(
+                snapshot.is_cached() || self.batch.removed.contains(snapshot),
+                "{snapshot} stays: {file}{steps:#?}"
+            );
         }
     }
 }
@@ -190,18 +176,18 @@ fn every_run_settles_and_leaves_no_snapshot() {
             core.join_newest("a", 50);
         }
         println!("seed {seed}\n{file}");
-        let mut world = World { core, dice, jobs: Vec::new(), removed: BTreeSet::new() };
+        let mut world = World { batch: Batch::of(core), dice };
         let run = format!("{seed:032x}").parse().unwrap();
-        let submitted = world.core.submit_file_as(run, &file);
-        world.follow(&submitted);
+        let submitted = world.batch.core.submit_file_as(run, &file);
+        world.batch.follow(&submitted);
         world.settle(run, &file);
         for only in [&[NotPassed::Failed][..], &[NotPassed::NotRun], &[]] {
-            world.does(|core| core.retry(run, only));
+            world.batch.does(|core| core.retry(run, only));
             world.settle(run, &file);
         }
-        let steps = world.core.run_view(run).unwrap().steps;
+        let steps = world.batch.core.run_view(run).unwrap().steps;
         let named = vec![steps[world.dice.below(steps.len())].execution];
-        world.does(|core| core.input(&Input::Retry { run, only: Vec::new(), named }));
+        world.batch.does(|core| core.input(&Input::Retry { run, only: Vec::new(), named }));
         world.settle(run, &file);
     }
 }

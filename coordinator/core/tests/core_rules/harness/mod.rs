@@ -1,5 +1,6 @@
 //! What the tests share: a core under test, workers that talk to it, and short names for their messages.
 
+mod batch;
 mod decisions;
 mod messages;
 mod results;
@@ -10,6 +11,7 @@ mod steps;
 mod test_core;
 mod workers;
 
+pub(crate) use self::batch::{Batch, ending};
 pub(crate) use self::decisions::{NOTHING, ReadDecision, abandon, cancel, cancel_at_once, to};
 pub(crate) use self::messages::{
     FAILED, claim, engine_failure, files_of, finished, finished_record, finished_with_output, hello, own_queue,
