@@ -38,6 +38,15 @@ def test_a_cached_answer_gives_its_test_the_same_verdict(user):
         assert user.column("verdict") == ["passed", "failed", "failed"]
 
 
+def test_a_cached_test_judges_each_new_answer(user):
+    answer = user.rows(THREE) | {"name": "answer", "run": "cat /proc/sys/kernel/random/uuid >/answer"}
+    test = {"from": "answer", "cache": True, "run": 'echo "sample=s$(cat /answer)" >>$LONGSHORE_OUTPUT'}
+    user.run(answer, test)
+    first = user.column("values")
+    user.run(answer, test)
+    assert [sample in first for sample in user.column("values")] == [False] * 3
+
+
 def test_a_row_shows_the_answer_that_was_scored_after_its_snapshot_is_gone(user):
     answer = user.rows(THREE) | {"name": "answer", "cache": True, "run": f"{SAMPLE}; cp $LONGSHORE_OUTPUT /answer"}
     test = {"from": "answer", "run": "cat /answer >>$LONGSHORE_OUTPUT"}

@@ -31,6 +31,7 @@ pub(super) fn of(raw: &RawPipeline, pipeline: &Pipeline) -> Vec<String> {
             sources_in_cache(step),
             heads[at].and_then(|_| image_for_each_row(step)),
             heads[at].and_then(|head| rows_in_key(step, &pipeline.steps[head], &by_name)),
+            parent.filter(|_| heads[at].is_some_and(|head| head != at)).and_then(|parent| unused_cache(step, parent)),
             parent.filter(|_| !with_pool.contains(name)).and_then(|parent| other_pool(step, parent)),
         ];
         warnings.extend(found.into_iter().flatten().map(|warning| format!("step `{name}`: {warning}")));
@@ -58,6 +59,14 @@ fn image_for_each_row(member: &PlannedStep) -> Option<String> {
     (member.snapshot == SnapshotRule::Always).then(|| {
         "`snapshot: always` keeps an image for each row; to keep some of its files, list them under `outputs`"
             .to_owned()
+    })
+}
+
+/// Warns about a cached step whose parent runs for the same rows, but is not cached.
+fn unused_cache(member: &PlannedStep, parent: &PlannedStep) -> Option<String> {
+    (member.is_cached() && !parent.is_cached()).then(|| {
+        let parent = parent.name.base();
+        format!("its `cache` has no effect, because `{parent}` makes each row's files anew; cache `{parent}` too")
     })
 }
 

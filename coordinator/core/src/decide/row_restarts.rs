@@ -44,12 +44,10 @@ impl Core {
         if restarts == 0 {
             return false;
         }
-        // An uncached parent has run again, which the step's cache key does not show.
-        let has_new_parent = run.parent(step).is_some_and(|it| is_of_row(it) && run.planned(it).cached.is_none());
         let needs_files = run.steps[step].children > 0 && record.shared.result.outcome.is_passed();
         // A worker's list of snapshots can be out of date, and so can the blob store. So trust them only once.
         let has_files = || restarts == 1 && (self.has_snapshot(record) || record.pushed.is_some());
-        has_new_parent || (needs_files && !has_files())
+        needs_files && !has_files()
     }
 }
 

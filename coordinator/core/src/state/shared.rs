@@ -35,6 +35,10 @@ impl Run {
             if self.planned(ancestor).cached.is_some() {
                 break ancestor;
             }
+            // P32: a model answers differently each time, so a result is valid only for the files that it has scored.
+            if is_of_row(ancestor) {
+                recipe = recipe.with(&hash_of(&self.steps[ancestor].execution));
+            }
         };
         let last = self.steps[cached].attempts.last()?;
         // P36: add the hash of the cached ancestor's source files to the key, because a rebuild can change them without

@@ -182,6 +182,31 @@ fn p25_only_edited_rows_run_again() {
 }
 
 #[test]
+fn p25_a_cached_test_judges_each_new_answer() {
+    let file = "- {name: answer, for_each: {range: 1}}\n- {name: test, from: answer, cache: true}";
+    let mut batch = Batch::new();
+    let [first, concurrent] = [batch.submit(file), batch.submit(file)];
+    batch.finish(concurrent, |job| {
+        if job.run == concurrent && job.step.as_str() == "test#1" { FAILED } else { Outcome::Passed }
+    });
+    assert_eq!((batch.verdicts(first, "test"), batch.verdicts(concurrent, "test")), ("p".into(), "f".into()));
+    let later = batch.submit(file);
+    assert_eq!(batch.finish(later, |_| Outcome::Passed), ["answer#1", "test#1"]);
+}
+
+#[test]
+fn p25_rows_stay_cached_behind_an_uncached_step_without_rows() {
+    let file = "- {name: prepare}
+                - {name: answer, from: prepare, cache: true, for_each: {range: 1}}
+                - {name: test, from: answer, cache: true}";
+    let mut batch = Batch::new();
+    for expected in [&["prepare", "answer#1", "test#1"][..], &["prepare"]] {
+        let run = batch.submit(file);
+        assert_eq!(batch.finish(run, |_| Outcome::Passed), expected);
+    }
+}
+
+#[test]
 fn p25_a_failure_is_cached_with_its_limits_and_its_tries() {
     let file = |timeout| format!("- {{name: s, cache: true, retry: 1, timeout: {timeout}, for_each: {{range: 4}}}}");
     let mut batch = Batch::new();

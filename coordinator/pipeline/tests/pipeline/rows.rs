@@ -193,6 +193,16 @@ fn a_row_as_shell_code_and_an_image_for_each_row_get_a_warning() {
     assert_eq!(warnings("command: [sh, -c, 'echo $0', '${{ row.a }}']"), "");
 }
 
+#[test]
+fn a_cache_behind_an_uncached_step_of_the_row_gets_a_warning() {
+    let warnings = |keys: &str| {
+        let text = file(&format!("- {{name: a, run: x, {keys}}}\n- {{name: b, run: x, from: a, cache: true}}"));
+        pipeline::parse_for(&Submission::default(), "p.yaml", &text).unwrap().warnings.join("\n")
+    };
+    assert!(warnings("for_each: t.csv").contains("step `b`: its `cache` has no effect"));
+    assert_eq!([warnings("for_each: t.csv, cache: true"), warnings("network: none")], ["", ""]);
+}
+
 fn data(count: u64) -> RowData {
     RowData { by_image: Some((BlobHash::of(b"b"), 1000)), ..RowData::new(count, (BlobHash::of(b"a"), 1000)) }
 }
