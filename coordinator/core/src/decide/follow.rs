@@ -34,6 +34,10 @@ impl Core {
         if is_kept(id, index) && !is_kept(leader.run, leader.step) {
             return false;
         }
+        // P32: the running step may fail, which must not become the score of a step that had passed before a restart.
+        if self.state.runs[&id].rows.before_restart(index).must_pass {
+            return false;
+        }
         let attempt = self.state.attempt(leader);
         let origin = self.state.runs[&leader.run].origin(leader.run, leader.step, attempt);
         // An attempt that has already ended with a cacheable result can still be reused here. This covers the time

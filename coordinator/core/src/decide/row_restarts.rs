@@ -44,10 +44,12 @@ impl Core {
         if restarts == 0 {
             return false;
         }
-        let needs_files = run.steps[step].children > 0 && record.shared.result.outcome.is_passed();
+        if !record.shared.result.outcome.is_passed() {
+            return run.rows.before_restart(step).must_pass;
+        }
         // A worker's list of snapshots can be out of date, and so can the blob store. So trust them only once.
         let has_files = || restarts == 1 && (self.has_snapshot(record) || record.pushed.is_some());
-        needs_files && !has_files()
+        run.steps[step].children > 0 && !has_files()
     }
 }
 

@@ -9,7 +9,7 @@ use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::output::Offsets;
 use longshore_protocol::{Outcome, RunId};
 
-use crate::harness::{Batch, FAILED, TestCore, claim_of, engine_failure, outputs};
+use crate::harness::{Batch, FAILED, TestCore, claim_of, engine_failure, outputs, parsed};
 
 /// `RANDOM_PIPELINES=20000` tries more.
 const SEEDS: u64 = 400;
@@ -177,9 +177,9 @@ fn every_run_settles_and_leaves_no_snapshot() {
         }
         println!("seed {seed}\n{file}");
         let mut world = World { batch: Batch::of(core), dice };
+        // A run's id decides the jitter of its backoffs.
         let run = format!("{seed:032x}").parse().unwrap();
-        let submitted = world.batch.core.submit_file_as(run, &file);
-        world.batch.follow(&submitted);
+        world.batch.does(|core| core.submit_pipeline(run, "t", parsed(&file)));
         world.settle(run, &file);
         for only in [&[NotPassed::Failed][..], &[NotPassed::NotRun], &[]] {
             world.batch.does(|core| core.retry(run, only));

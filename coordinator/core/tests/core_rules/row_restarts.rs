@@ -1,9 +1,10 @@
 //! P32: a row whose files are lost runs again as a whole, and the restart does not change its chance to pass.
 
+use longshore_pipeline::Pipeline;
 use longshore_protocol::outcome::InfraCause;
-use longshore_protocol::{InfraStage, Outcome};
+use longshore_protocol::{InfraStage, Outcome, RunId};
 
-use crate::harness::{Batch, FAILED, ending};
+use crate::harness::{Batch, FAILED, ending, parsed};
 
 const ANSWER_AND_TEST: &str = "- {name: answer, for_each: {range: 1, min_passed: 0%}}
 - {name: test, from: answer, env: {SAW: '${{ steps.answer.execution }}'}}";
@@ -41,6 +42,26 @@ fn p32_a_step_that_had_passed_does_not_fail_by_a_restart_and_restarts_are_limite
         });
         assert_eq!(ran.iter().filter(|name| *name == "answer#1").count(), 4);
         assert_eq!((batch.verdicts(run, "answer"), batch.verdicts(run, "test")), (expected.into(), expected.into()));
+    }
+}
+
+#[test]
+fn p32_a_step_that_had_passed_does_not_take_the_failure_of_another_run() {
+    let file = "- {name: answer, cache: true, for_each: {range: 1}}\n- {name: test, from: answer}";
+    for is_cached_before_restart in [true, false] {
+        let mut batch = Batch::new();
+        let run = batch.submit(file);
+        batch.step(|_| Outcome::Passed);
+        let test = batch.jobs.pop_front().unwrap();
+        let other = RunId::new();
+        let again = Pipeline { no_cache: true, ..parsed(&format!("steps:\n{file}")) };
+        batch.does(|core| core.submit_pipeline(other, "t", again));
+        if is_cached_before_restart {
+            batch.finish(other, |_| FAILED);
+        }
+        batch.does(|core| core.end(&test, files_not_found()));
+        batch.finish(run, |job| if job.run == other { FAILED } else { Outcome::Passed });
+        assert_eq!((batch.verdicts(run, "test"), batch.verdicts(other, "test")), ("p".into(), "f".into()));
     }
 }
 

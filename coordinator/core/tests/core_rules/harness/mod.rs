@@ -17,7 +17,7 @@ pub(crate) use self::messages::{
     FAILED, claim, engine_failure, files_of, finished, finished_record, finished_with_output, hello, own_queue,
     pool_queue, preparing, rebuild, running, snapshot, worker_id,
 };
-pub(crate) use self::results::{claim_of, names, outputs};
+pub(crate) use self::results::{claim_of, names, outputs, parsed};
 pub(crate) use self::sharing::{image, location, orders};
 pub(crate) use self::simulated_fleet::{SimulatedFleet, jain_index};
 pub(crate) use self::steps::{

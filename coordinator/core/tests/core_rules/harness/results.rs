@@ -1,7 +1,7 @@
 //! Helpers that submit pipelines as YAML, and that run attempts which produce output files and values.
 
 use longshore_core::Decision;
-use longshore_pipeline::parse;
+use longshore_pipeline::{Pipeline, parse};
 use longshore_protocol::event::{AttemptId, AttemptResult, Event, Finished};
 use longshore_protocol::features::{OutputFiles, Outputs};
 use longshore_protocol::job::{Handover, Job};
@@ -29,6 +29,17 @@ pub(crate) fn names(decision: &Decision) -> Vec<String> {
     decision.jobs().iter().map(|(_, job)| job.step.to_string()).collect()
 }
 
+/// The pipeline of a file with these keys. Its steps have an image and a command unless they say otherwise.
+pub(crate) fn parsed(keys: &str) -> Pipeline {
+    let with_command = |line: &str| match line.trim_start().strip_prefix("- {") {
+        Some(rest) if !line.contains("run:") => format!("  - {{run: make, {rest}\n"),
+        Some(rest) => format!("  - {{{rest}\n"),
+        None => format!("{}\n", line.trim_start()),
+    };
+    let file = format!("name: p\ndefaults: {{image: base}}\n{}", keys.lines().map(with_command).collect::<String>());
+    parse("p.yaml", &file).unwrap_or_else(|errors| panic!("{errors}"))
+}
+
 impl TestCore {
     /// A core with the worker `a`, which has room for every step.
     pub(crate) fn with_current_worker() -> Self {
@@ -37,24 +48,11 @@ impl TestCore {
         core
     }
 
-    /// Submits a file with these keys. Its steps have an image and a command unless they say otherwise.
+    /// Submits the pipeline that is [`parsed`] from these keys.
     pub(crate) fn submit_file(&mut self, keys: &str) -> (RunId, Decision) {
         let run = RunId::new();
-        (run, self.submit_file_as(run, keys))
-    }
-
-    /// Like `submit_file`, for a test that must be repeatable: a run's id decides the jitter of its backoffs.
-    pub(crate) fn submit_file_as(&mut self, run: RunId, keys: &str) -> Decision {
-        let with_command = |line: &str| match line.trim_start().strip_prefix("- {") {
-            Some(rest) if !line.contains("run:") => format!("  - {{run: make, {rest}\n"),
-            Some(rest) => format!("  - {{{rest}\n"),
-            None => format!("{}\n", line.trim_start()),
-        };
-        let file =
-            format!("name: p\ndefaults: {{image: base}}\n{}", keys.lines().map(with_command).collect::<String>());
-        let pipeline = parse("p.yaml", &file).unwrap_or_else(|errors| panic!("{errors}"));
         self.now += 1;
-        self.submit_pipeline(run, "t", pipeline)
+        (run, self.submit_pipeline(run, "t", parsed(keys)))
     }
 
     /// Runs a job on `a`, which commits the files that the job asks for.
