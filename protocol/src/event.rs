@@ -12,7 +12,7 @@ use crate::capabilities::{Capabilities, Capability};
 use crate::capacity::Capacity;
 use crate::features::{ImageContents, Outputs};
 use crate::hashes::ImageHash;
-use crate::ids::{EngineId, Incarnation, PoolName, RunId, WorkerId};
+use crate::ids::{EngineId, Incarnation, PoolName, RunId, StepName, WorkerId};
 use crate::observed::Observed;
 use crate::outcome::Outcome;
 use crate::output::Offsets;
@@ -190,6 +190,10 @@ pub struct AttemptResult {
     /// Set if a registry rate-limited a pull (status 429). The value is the image's name as it appears in the job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rate_limited_image: Option<Box<str>>,
+    /// Set if the command did not start because an input was not among the outputs of this step. The coordinator keeps
+    /// the name only if it is that of a step of the same data set row, whose answer is then wrong (P32).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lacks_input_from: Option<Box<StepName>>,
     /// The files and values that the attempt produced, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outputs: Option<Box<Outputs>>,
@@ -223,6 +227,7 @@ impl AttemptResult {
             image: None,
             other_images: ImageContents::new(),
             rate_limited_image: None,
+            lacks_input_from: None,
             outputs: None,
             container_use: None,
             observed: None,

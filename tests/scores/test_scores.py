@@ -101,6 +101,17 @@ def test_an_answer_without_its_value_is_wrong(user):
     assert test["scores"]["pass_rate"]["rate"] == pytest.approx(1 / 3)
 
 
+@pytest.mark.parametrize("is_cached", [False, True])
+def test_an_answer_without_its_file_is_wrong(user, is_cached):
+    script = "mkdir /out; touch /out/notes; [ $LONGSHORE_ROW_KEY = 3 ] || echo $LONGSHORE_ROW_KEY >/out/answer"
+    answer = user.rows(THREE) | {"name": "answer", "cache": is_cached, "outputs": ["/out"], "run": script}
+    inputs = [{"from": "answer", "path": "out/answer", "target": "/in"}]
+    for _ in range(2):
+        user.run(answer, {"from": "answer", "cache": is_cached, "inputs": inputs, "run": "grep 1 /in/answer"})
+        assert user.column("verdict") == ["passed", "failed", "failed"]
+        user.ok("replay")
+
+
 def test_a_child_that_was_killed_for_memory_is_counted(user):
     script = "if [ $LONGSHORE_ROW_KEY = 2 ]; then dd if=/dev/zero of=/dev/null bs=200M count=1 || true; fi"
     user.run(user.rows(THREE, parallel=1) | {"resources": {"memory": "32MiB"}, "run": script})

@@ -91,7 +91,7 @@ async fn finish_spool(task: &mut Task, end: &mut End) -> Offsets {
 }
 
 fn finished(task: &Task, end: End, output: Offsets, parked: bool) -> Finished {
-    let End { outcome, cached, snapshot, snapshot_bytes, usage, rate_limited_image, .. } = end;
+    let End { outcome, cached, snapshot, snapshot_bytes, usage, rate_limited_image, lacks_input_from, .. } = end;
     let image = task.image;
     let phases = task.phases;
     let outputs = task.outputs.clone();
@@ -108,6 +108,7 @@ fn finished(task: &Task, end: End, output: Offsets, parked: bool) -> Finished {
         image,
         other_images: task.other_images.clone(),
         rate_limited_image,
+        lacks_input_from,
         outputs,
         container_use: task.workspace.container_use(&task.job),
         observed: task.observed.boxed(),

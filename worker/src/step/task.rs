@@ -10,7 +10,7 @@ use longshore_protocol::features::{ImageContents, Outputs};
 use longshore_protocol::job::{Handover, Job};
 use longshore_protocol::observed::Observed;
 use longshore_protocol::outcome::{InfraCause, InfraReason};
-use longshore_protocol::{Fence, ImageHash, InfraStage, Outcome, SnapshotId};
+use longshore_protocol::{Fence, ImageHash, InfraStage, Outcome, SnapshotId, StepName};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
@@ -125,6 +125,8 @@ pub(crate) struct End {
     pub(crate) may_still_run: bool,
     /// The image whose pull a registry refused with status 429.
     pub(crate) rate_limited_image: Option<Box<str>>,
+    /// The step among whose outputs an input was missing.
+    pub(crate) lacks_input_from: Option<Box<StepName>>,
 }
 
 impl End {
@@ -138,6 +140,7 @@ impl End {
             usage: None,
             may_still_run: false,
             rate_limited_image: None,
+            lacks_input_from: None,
         }
     }
 

@@ -101,6 +101,7 @@ async fn wrong_outputs_values_and_inputs_are_the_steps_own_error() {
 
     let finished = fleet.run_job(&reader(&fleet, "needs", "true", &failed, "a.xml", false)).await;
     assert_error(&finished, "the input `a.xml` is not among the outputs of `build`");
+    assert_eq!(finished.result.lacks_input_from.unwrap().as_str(), "build");
     let finished = fleet.run_job(&reader(&fleet, "likes", "true", &failed, "a.xml", true)).await;
     assert_eq!(finished.result.outcome, Outcome::Passed);
 

@@ -315,6 +315,8 @@ impl Core {
             _ => None,
         };
         let mut result = result.clone();
+        // P32: only a missing output of the row's own steps says something about its answer.
+        result.lacks_input_from.take_if(|from| run.steps_of_row(key.step).all(|it| run.planned(it).name != **from));
         if let Some((stage, reason)) = fault {
             result.outcome = Outcome::infra(stage, reason);
         } else if let Some(error) = super::split::disagreement(run, key.step, &result) {

@@ -70,7 +70,9 @@ impl AttemptState {
 
     /// Whether the attempt got far enough to judge its row's answer.
     pub(super) fn has_judged(&self) -> bool {
-        self.has_run() || matches!(self.end, Some(End::Unanswered { .. }))
+        self.has_run()
+            || matches!(self.end, Some(End::Unanswered { .. }))
+            || self.result().is_some_and(|result| result.lacks_input_from.is_some())
     }
 }
 

@@ -2,6 +2,7 @@
 //! replays a journal without the closed rows, and must get the same state.
 
 use longshore_core::journal::{Input, NotPassed, RowsAnswer, RunOutcome, Verdict};
+use longshore_protocol::event::{AttemptResult, Event, Finished};
 use longshore_protocol::job::Handover;
 use longshore_protocol::outcome::InfraCause;
 use longshore_protocol::{InfraStage, Outcome};
@@ -314,5 +315,27 @@ fn a_value_that_the_answer_lacks_is_a_wrong_answer() {
         let ran = batch.finish(run, ending([("answer#1", answer.clone()), ("answer#2", answer)]));
         assert!(!ran.iter().any(|name| name.starts_with("test")), "{expression}: {ran:?}");
         assert_eq!(batch.verdicts(run, "test"), expected.repeat(2), "{expression}");
+    }
+}
+
+#[test]
+fn a_file_that_the_answer_lacks_is_a_wrong_answer() {
+    for (from, expected) in [("answer", "f"), ("prepare", "i")] {
+        let mut batch = Batch::new();
+        let run = batch.submit(&format!(
+            "- {{name: prepare, outputs: [out]}}
+             - {{name: answer, from: prepare, outputs: [out], for_each: {{range: 1}}}}
+             - {{name: test, from: answer, inputs: [{{from: {from}, path: out/file, target: /in}}]}}"
+        ));
+        batch.step(|_| Outcome::Passed);
+        batch.step(|_| Outcome::Passed);
+        let test = batch.jobs.pop_front().unwrap();
+        let result = AttemptResult {
+            lacks_input_from: Some(Box::new(test.spec.features.inputs[0].from.clone())),
+            ..AttemptResult::bare(Outcome::Error { reason: "no such input".to_owned() })
+        };
+        batch.does(|core| core.accept("a", &claim_of(&test)));
+        batch.does(|core| core.event("a", Event::Finished(Finished { claim: claim_of(&test), result })));
+        assert_eq!(batch.verdicts(run, "test"), expected, "{from}");
     }
 }

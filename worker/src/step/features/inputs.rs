@@ -51,7 +51,10 @@ async fn inject_input<E: Engine>(
     match context.retrying("inject", call).await {
         Ok(Selected::Found) => Ok(()),
         Ok(Selected::Missing) if *optional => Ok(()),
-        Ok(Selected::Missing) => Err(End::error(format!("the input `{path}` is not among the outputs of `{from}`"))),
+        Ok(Selected::Missing) => Err(End {
+            lacks_input_from: Some(Box::new(from.clone())),
+            ..End::error(format!("the input `{path}` is not among the outputs of `{from}`"))
+        }),
         Ok(Selected::LinkLeadsOut(link)) => Err(End::error(format!(
             "`{}` among the outputs of `{from}` is a hard link to a file outside the input `{path}`",
             link.display()
