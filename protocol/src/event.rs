@@ -190,8 +190,8 @@ pub struct AttemptResult {
     /// Set if a registry rate-limited a pull (status 429). The value is the image's name as it appears in the job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rate_limited_image: Option<Box<str>>,
-    /// Set if the command did not start because an input was not among the outputs of this step. The coordinator keeps
-    /// the name only if it is that of a step of the same data set row, whose answer is then wrong (P32).
+    /// The step among whose outputs an input was missing, so that the command did not start. The coordinator keeps the
+    /// name only for a step of the same data set row, whose answer is then wrong (P32).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lacks_input_from: Option<Box<StepName>>,
     /// The files and values that the attempt produced, if any.

@@ -106,9 +106,10 @@ def test_an_answer_without_its_file_is_wrong(user, is_cached):
     script = "mkdir /out; touch /out/notes; [ $LONGSHORE_ROW_KEY = 3 ] || echo $LONGSHORE_ROW_KEY >/out/answer"
     answer = user.rows(THREE) | {"name": "answer", "cache": is_cached, "outputs": ["/out"], "run": script}
     inputs = [{"from": "answer", "path": "out/answer", "target": "/in"}]
-    for _ in range(2):
+    for expects_hits in [False, is_cached]:
         user.run(answer, {"from": "answer", "cache": is_cached, "inputs": inputs, "run": "grep 1 /in/answer"})
         assert user.column("verdict") == ["passed", "failed", "failed"]
+        assert user.column("cached") == [expects_hits] * 3
         user.ok("replay")
 
 

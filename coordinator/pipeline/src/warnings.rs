@@ -66,7 +66,10 @@ fn image_for_each_row(member: &PlannedStep) -> Option<String> {
 fn unused_cache(member: &PlannedStep, parent: &PlannedStep) -> Option<String> {
     (member.is_cached() && !parent.is_cached()).then(|| {
         let parent = parent.name.base();
-        format!("its `cache` has no effect, because `{parent}` makes each row's files anew; cache `{parent}` too")
+        format!(
+            "its cached results are never reused, because `{parent}` runs again for each row; remove its `cache`, or \
+             give `{parent}` one too"
+        )
     })
 }
 

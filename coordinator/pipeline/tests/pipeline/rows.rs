@@ -195,12 +195,13 @@ fn a_row_as_shell_code_and_an_image_for_each_row_get_a_warning() {
 
 #[test]
 fn a_cache_behind_an_uncached_step_of_the_row_gets_a_warning() {
-    let warnings = |keys: &str| {
-        let text = file(&format!("- {{name: a, run: x, {keys}}}\n- {{name: b, run: x, from: a, cache: true}}"));
+    let warnings = |of_a: &str, of_b: &str| {
+        let text = file(&format!("- {{name: a, run: x, {of_a}}}\n- {{name: b, run: x, from: a, cache: true, {of_b}}}"));
         pipeline::parse_for(&Submission::default(), "p.yaml", &text).unwrap().warnings.join("\n")
     };
-    assert!(warnings("for_each: t.csv").contains("step `b`: its `cache` has no effect"));
-    assert_eq!([warnings("for_each: t.csv, cache: true"), warnings("network: none")], ["", ""]);
+    assert!(warnings("for_each: t.csv", "").contains("step `b`: its cached results are never reused"));
+    assert_eq!(warnings("for_each: t.csv, cache: true", ""), "");
+    assert_eq!([warnings("", ""), warnings("", "for_each: t.csv")], ["", ""]);
 }
 
 fn data(count: u64) -> RowData {
