@@ -134,7 +134,7 @@ pub fn may_stay(plan: &Plan, host: &str, snapshot: &SnapshotId) -> bool {
             snapshot.is_image()
                 || !plan.history.is_empty()
                 || steps.any(|(_, step)| step.cache.is_some())
-                || plan.runs.iter().filter_map(|run| run.rows.as_ref()).any(|rows| rows.caches_check)
+                || plan.runs.iter().filter_map(|run| run.rows.as_ref()).any(|rows| rows.is_cached)
         }
         Some(owner) if owner == host => {
             !plan.is_quiet()

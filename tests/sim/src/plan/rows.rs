@@ -18,7 +18,7 @@ pub struct RowsPlan {
     pub fails: u64,
     pub runs_ms: u64,
     pub has_check: bool,
-    pub caches_check: bool,
+    pub is_cached: bool,
 }
 
 impl RowsPlan {
@@ -30,7 +30,7 @@ impl RowsPlan {
             fails: rng.between(1, 8),
             runs_ms: rng.below(3_000),
             has_check: rng.permille(600),
-            caches_check: rng.permille(400),
+            is_cached: rng.permille(400),
         }
     }
 
@@ -51,11 +51,13 @@ impl RowsPlan {
         let for_each = json!({ "range": [1, self.count], "repeat": self.repeat, "parallel": self.parallel });
         let mut steps = vec![
             json!({ "name": "prepare", "image": image.reference(), "run": "echo prepared=1 > /seen" }),
-            json!({ "name": "answer", "from": "prepare", "for_each": for_each, "env": { "N": "${{ row.n }}" }, "run": answer }),
+            json!({
+                "name": "answer", "from": "prepare", "for_each": for_each, "env": { "N": "${{ row.n }}" },
+                "cache": self.is_cached, "run": answer,
+            }),
         ];
         steps.extend(
-            self.has_check
-                .then(|| json!({ "name": "check", "from": "answer", "cache": self.caches_check, "run": show })),
+            self.has_check.then(|| json!({ "name": "check", "from": "answer", "cache": self.is_cached, "run": show })),
         );
         steps
     }
