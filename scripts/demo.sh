@@ -34,7 +34,8 @@ stop_daemons() {
     await 30 "the fleet's end" none_running || kill -KILL "${daemons[@]}" 2>/dev/null || true
 }
 
-# Removes the snapshots of our workers. Needed if the engine is the machine's own, which others may use too.
+# Removes the snapshots of our workers, and those that any worker has marked for deletion. Needed if the engine is the
+# machine's own, which others may use too.
 remove_snapshots() {
     local worker image
     # shellcheck disable=SC2013  # ids, without spaces
