@@ -26,7 +26,7 @@ RUN if ! (command -v git && command -v ssh); then \
 RUN echo 'longshore:x:10001:10001::/var/lib/longshore:/bin/sh' >>/etc/passwd && echo 'longshore:x:10001:' >>/etc/group
 LABEL org.opencontainers.image.title="Longshore" \
       org.opencontainers.image.description="Runs steps in containers on a fleet of Docker hosts" \
-      org.opencontainers.image.version="0.4.0" \
+      org.opencontainers.image.version="0.5.0" \
       org.opencontainers.image.licenses="MIT OR Apache-2.0" \
       org.opencontainers.image.base.name="$BASE"
 COPY LICENSE-APACHE LICENSE-MIT /usr/share/doc/longshore/

@@ -3,10 +3,10 @@ kind: ConfigMap
 metadata:
   name: fleet-longshore-dashboard
   labels:
-    helm.sh/chart: longshore-0.4.0
+    helm.sh/chart: longshore-0.5.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/managed-by: Helm
     grafana_dashboard: '1'
 data:
@@ -18,10 +18,10 @@ kind: DaemonSet
 metadata:
   name: fleet-longshore-worker-default
   labels:
-    helm.sh/chart: longshore-0.4.0
+    helm.sh/chart: longshore-0.5.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: worker
     longshore/pool: default
@@ -41,10 +41,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: longshore-0.4.0
+        helm.sh/chart: longshore-0.5.0
         app.kubernetes.io/name: longshore
         app.kubernetes.io/instance: fleet
-        app.kubernetes.io/version: 0.4.0
+        app.kubernetes.io/version: 0.5.0
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: worker
         longshore/pool: default
@@ -57,7 +57,7 @@ spec:
       terminationGracePeriodSeconds: 60
       containers:
       - name: worker
-        image: registry.example.com/longshore:0.4.0
+        image: registry.example.com/longshore:0.5.0
         imagePullPolicy: IfNotPresent
         command:
         - longshore
@@ -167,10 +167,10 @@ kind: Pod
 metadata:
   name: fleet-longshore-test
   labels:
-    helm.sh/chart: longshore-0.4.0
+    helm.sh/chart: longshore-0.5.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: test
   annotations:
@@ -195,7 +195,7 @@ spec:
       type: RuntimeDefault
   containers:
   - name: test
-    image: registry.example.com/longshore:0.4.0
+    image: registry.example.com/longshore:0.5.0
     imagePullPolicy: IfNotPresent
     command:
     - longshore
@@ -239,10 +239,10 @@ kind: PodMonitor
 metadata:
   name: fleet-longshore
   labels:
-    helm.sh/chart: longshore-0.4.0
+    helm.sh/chart: longshore-0.5.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/managed-by: Helm
     release: prometheus
 spec:
@@ -265,10 +265,10 @@ kind: PrometheusRule
 metadata:
   name: fleet-longshore
   labels:
-    helm.sh/chart: longshore-0.4.0
+    helm.sh/chart: longshore-0.5.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/managed-by: Helm
     release: prometheus
 spec:
@@ -279,10 +279,10 @@ kind: Secret
 metadata:
   name: fleet-longshore
   labels:
-    helm.sh/chart: longshore-0.4.0
+    helm.sh/chart: longshore-0.5.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/managed-by: Helm
 type: Opaque
 data:
@@ -294,10 +294,10 @@ kind: Service
 metadata:
   name: fleet-longshore-coordinator
   labels:
-    helm.sh/chart: longshore-0.4.0
+    helm.sh/chart: longshore-0.5.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: coordinator
 spec:
@@ -316,10 +316,10 @@ kind: ServiceAccount
 metadata:
   name: fleet-longshore
   labels:
-    helm.sh/chart: longshore-0.4.0
+    helm.sh/chart: longshore-0.5.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
 ---
@@ -328,10 +328,10 @@ kind: StatefulSet
 metadata:
   name: fleet-longshore-coordinator
   labels:
-    helm.sh/chart: longshore-0.4.0
+    helm.sh/chart: longshore-0.5.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: coordinator
 spec:
@@ -346,10 +346,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: longshore-0.4.0
+        helm.sh/chart: longshore-0.5.0
         app.kubernetes.io/name: longshore
         app.kubernetes.io/instance: fleet
-        app.kubernetes.io/version: 0.4.0
+        app.kubernetes.io/version: 0.5.0
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: coordinator
       annotations:
@@ -366,7 +366,7 @@ spec:
           type: RuntimeDefault
       containers:
       - name: coordinator
-        image: registry.example.com/longshore:0.4.0
+        image: registry.example.com/longshore:0.5.0
         imagePullPolicy: IfNotPresent
         command:
         - longshore

@@ -3,10 +3,10 @@ kind: DaemonSet
 metadata:
   name: fleet-longshore-worker-default
   labels:
-    helm.sh/chart: longshore-0.4.0
+    helm.sh/chart: longshore-0.5.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: worker
     longshore/pool: default
@@ -26,10 +26,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: longshore-0.4.0
+        helm.sh/chart: longshore-0.5.0
         app.kubernetes.io/name: longshore
         app.kubernetes.io/instance: fleet
-        app.kubernetes.io/version: 0.4.0
+        app.kubernetes.io/version: 0.5.0
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: worker
         longshore/pool: default
@@ -45,7 +45,7 @@ spec:
       terminationGracePeriodSeconds: 60
       containers:
       - name: worker
-        image: registry.example.com/longshore:0.4.0
+        image: registry.example.com/longshore:0.5.0
         imagePullPolicy: IfNotPresent
         command:
         - longshore
@@ -155,10 +155,10 @@ kind: Pod
 metadata:
   name: fleet-longshore-test
   labels:
-    helm.sh/chart: longshore-0.4.0
+    helm.sh/chart: longshore-0.5.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: test
   annotations:
@@ -183,7 +183,7 @@ spec:
       type: RuntimeDefault
   containers:
   - name: test
-    image: registry.example.com/longshore:0.4.0
+    image: registry.example.com/longshore:0.5.0
     imagePullPolicy: IfNotPresent
     command:
     - longshore
@@ -227,10 +227,10 @@ kind: PodDisruptionBudget
 metadata:
   name: fleet-longshore-coordinator
   labels:
-    helm.sh/chart: longshore-0.4.0
+    helm.sh/chart: longshore-0.5.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: coordinator
 spec:
@@ -246,10 +246,10 @@ kind: Secret
 metadata:
   name: fleet-longshore
   labels:
-    helm.sh/chart: longshore-0.4.0
+    helm.sh/chart: longshore-0.5.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/managed-by: Helm
 type: Opaque
 data:
@@ -262,10 +262,10 @@ kind: Service
 metadata:
   name: fleet-longshore-coordinator
   labels:
-    helm.sh/chart: longshore-0.4.0
+    helm.sh/chart: longshore-0.5.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: coordinator
 spec:
@@ -284,10 +284,10 @@ kind: Service
 metadata:
   name: fleet-longshore-coordinators
   labels:
-    helm.sh/chart: longshore-0.4.0
+    helm.sh/chart: longshore-0.5.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: coordinator
 spec:
@@ -307,10 +307,10 @@ kind: ServiceAccount
 metadata:
   name: fleet-longshore
   labels:
-    helm.sh/chart: longshore-0.4.0
+    helm.sh/chart: longshore-0.5.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
 ---
@@ -319,10 +319,10 @@ kind: StatefulSet
 metadata:
   name: fleet-longshore-coordinator
   labels:
-    helm.sh/chart: longshore-0.4.0
+    helm.sh/chart: longshore-0.5.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: coordinator
 spec:
@@ -337,10 +337,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: longshore-0.4.0
+        helm.sh/chart: longshore-0.5.0
         app.kubernetes.io/name: longshore
         app.kubernetes.io/instance: fleet
-        app.kubernetes.io/version: 0.4.0
+        app.kubernetes.io/version: 0.5.0
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: coordinator
       annotations:
@@ -357,7 +357,7 @@ spec:
           type: RuntimeDefault
       containers:
       - name: coordinator
-        image: registry.example.com/longshore:0.4.0
+        image: registry.example.com/longshore:0.5.0
         imagePullPolicy: IfNotPresent
         command:
         - longshore

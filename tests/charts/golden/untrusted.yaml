@@ -3,10 +3,10 @@ kind: DaemonSet
 metadata:
   name: fleet-longshore-worker-untrusted
   labels:
-    helm.sh/chart: longshore-0.4.0
+    helm.sh/chart: longshore-0.5.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: worker
     longshore/pool: untrusted
@@ -26,10 +26,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: longshore-0.4.0
+        helm.sh/chart: longshore-0.5.0
         app.kubernetes.io/name: longshore
         app.kubernetes.io/instance: fleet
-        app.kubernetes.io/version: 0.4.0
+        app.kubernetes.io/version: 0.5.0
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: worker
         longshore/pool: untrusted
@@ -45,7 +45,7 @@ spec:
       terminationGracePeriodSeconds: 60
       containers:
       - name: worker
-        image: registry.example.com/longshore:0.4.0
+        image: registry.example.com/longshore:0.5.0
         imagePullPolicy: IfNotPresent
         command:
         - longshore
@@ -179,10 +179,10 @@ kind: Pod
 metadata:
   name: fleet-longshore-test
   labels:
-    helm.sh/chart: longshore-0.4.0
+    helm.sh/chart: longshore-0.5.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: test
   annotations:
@@ -207,7 +207,7 @@ spec:
       type: RuntimeDefault
   containers:
   - name: test
-    image: registry.example.com/longshore:0.4.0
+    image: registry.example.com/longshore:0.5.0
     imagePullPolicy: IfNotPresent
     command:
     - longshore
@@ -264,10 +264,10 @@ kind: PodMonitor
 metadata:
   name: fleet-longshore
   labels:
-    helm.sh/chart: longshore-0.4.0
+    helm.sh/chart: longshore-0.5.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/managed-by: Helm
 spec:
   selector:
@@ -296,10 +296,10 @@ kind: Secret
 metadata:
   name: fleet-longshore
   labels:
-    helm.sh/chart: longshore-0.4.0
+    helm.sh/chart: longshore-0.5.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/managed-by: Helm
 type: Opaque
 data:
@@ -311,10 +311,10 @@ kind: Service
 metadata:
   name: fleet-longshore-coordinator
   labels:
-    helm.sh/chart: longshore-0.4.0
+    helm.sh/chart: longshore-0.5.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: coordinator
 spec:
@@ -333,10 +333,10 @@ kind: ServiceAccount
 metadata:
   name: fleet-longshore
   labels:
-    helm.sh/chart: longshore-0.4.0
+    helm.sh/chart: longshore-0.5.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
 ---
@@ -345,10 +345,10 @@ kind: StatefulSet
 metadata:
   name: fleet-longshore-coordinator
   labels:
-    helm.sh/chart: longshore-0.4.0
+    helm.sh/chart: longshore-0.5.0
     app.kubernetes.io/name: longshore
     app.kubernetes.io/instance: fleet
-    app.kubernetes.io/version: 0.4.0
+    app.kubernetes.io/version: 0.5.0
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: coordinator
 spec:
@@ -363,10 +363,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: longshore-0.4.0
+        helm.sh/chart: longshore-0.5.0
         app.kubernetes.io/name: longshore
         app.kubernetes.io/instance: fleet
-        app.kubernetes.io/version: 0.4.0
+        app.kubernetes.io/version: 0.5.0
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: coordinator
       annotations:
@@ -383,7 +383,7 @@ spec:
           type: RuntimeDefault
       containers:
       - name: coordinator
-        image: registry.example.com/longshore:0.4.0
+        image: registry.example.com/longshore:0.5.0
         imagePullPolicy: IfNotPresent
         command:
         - longshore
