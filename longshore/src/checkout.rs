@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::Output;
 
-use longshore_inputs::sources::{Directory, hash_files};
+use longshore_inputs::sources::{Directory, git_command, hash_files};
 use longshore_pipeline::{Checkout, Git, has_triggers};
 use longshore_protocol::BlobHash;
 use longshore_wire::repositories::PIPELINES_DIR;
@@ -89,11 +89,10 @@ impl Local {
     }
 
     fn run_git(&self, args: &[&str]) -> Result<Output, String> {
-        let mut git = Command::new("git");
-        // Remove `GIT_DIR` and `GIT_WORK_TREE`. If Longshore is called from a Git hook, these variables would select
-        // the hook's repository regardless of the directory.
-        git.arg("-C").arg(self.directory.path()).args(args).env_remove("GIT_DIR").env_remove("GIT_WORK_TREE");
-        git.stdin(Stdio::null()).output().map_err(|error| format!("`git` cannot be started: {error}"))
+        git_command(self.directory.path())
+            .args(args)
+            .output()
+            .map_err(|error| format!("`git` cannot be started: {error}"))
     }
 }
 

@@ -121,8 +121,8 @@ pub(crate) async fn prepare(mut pipeline: Pipeline, dir: &Path, destination: &st
     for (path, packed) in prepared.sources.iter() {
         report(path, packed);
     }
-    for assumption in prepared.pipeline.row_assumptions() {
-        screen::note(&format!("longshore: {assumption}"));
+    for warning in prepared.sources.warnings().chain(prepared.pipeline.row_assumptions()) {
+        screen::note(&format!("longshore: {warning}"));
     }
     Ok(prepared)
 }

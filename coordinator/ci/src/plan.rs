@@ -119,7 +119,7 @@ impl Watcher<'_> {
             return Ok(FileResult::Unchanged(with_statuses.map(|step| step.name).collect()));
         }
         let (pipeline, sources) = self.service.pack_checkout(&ticket.tenant, uploaded, planned.pipeline).await?;
-        planned.warnings.extend(pipeline.row_assumptions());
+        planned.warnings.extend(sources.warnings().chain(pipeline.row_assumptions()));
         planned.pipeline = pipeline;
         planned.pipeline.labels = trigger.labels(self.repository, &file.name, step_statuses);
         self.keep_apart(&mut planned.pipeline, trigger).await?;
@@ -145,9 +145,9 @@ impl Watcher<'_> {
             Some(same) => same.files,
             None => self.upstream.check_out(trigger, on).await?,
         };
-        let CheckedOut { root, size, unfetched } =
+        let CheckedOut { root, size, unfetched, log } =
             &last.insert(Checkout { submodules: on.submodules, history: on.history, files }).files;
-        let archive = Archive::of_checkout(root, &self.service.blobs.scratch(), size.entries, size.bytes);
+        let archive = Archive::of_checkout(root, &self.service.blobs.scratch(), size.entries, size.bytes, log.clone());
         Ok(archive.map_err(GitError::from)?.refusing(unfetched.clone()))
     }
 

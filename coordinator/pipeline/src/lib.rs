@@ -31,6 +31,7 @@ mod budget;
 pub mod compose;
 mod deferred;
 mod diagnostic;
+mod exported;
 mod expression;
 mod features;
 mod file;
@@ -75,7 +76,8 @@ pub use limits::{FILE_BYTES_MAX, STEPS_MAX, TEXT_BYTES_MAX, TIMEOUT_MS_MAX};
 pub use longshore_protocol::Blob;
 pub use matrix::{Values, instance_dir, instance_target};
 pub use model::{
-    CacheRule, Concurrency, Parent, Pipeline, PlannedInput, PlannedStep, RunGroup, SnapshotRule, SourceDir, When,
+    CacheRule, Concurrency, Parent, Pipeline, PlannedInput, PlannedStep, RunGroup, SnapshotRule, SourceDir,
+    SourceFiles, When,
 };
 pub use non_finite::NonFinite;
 pub use normalize::{find_name, normalized};

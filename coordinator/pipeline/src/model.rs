@@ -195,6 +195,13 @@ pub struct SourceDir {
     pub path: String,
     /// Where the directory's content goes in the container: absolute, without `..`.
     pub target: String,
+    /// Which of the directory's files are packed. Only the submitter needs this, so it is neither sent nor stored.
+    #[serde(skip)]
+    pub files: SourceFiles,
+    /// Whether the files become part of an image that [leaves the fleet](Pipeline::exported_steps). The coordinator
+    /// sets this when it accepts the run. Added in format 13.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub exported: bool,
     /// The packed directory. `None` until the submitter has uploaded it.
     #[serde(default)]
     pub blob: Option<Blob>,
@@ -210,6 +217,17 @@ pub struct SourceDir {
     /// set to the hash of the files after these changes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deltas: Vec<Delta>,
+}
+
+/// Which files of a source directory a step gets, apart from those that `.longshoreignore` leaves out.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum SourceFiles {
+    /// Every file in the directory.
+    #[default]
+    All,
+    /// The files that Git tracks, and the untracked files that Git does not ignore.
+    Git,
 }
 
 impl SourceDir {
@@ -355,6 +373,11 @@ impl PlannedStep {
     pub fn is_cached_across_sources(&self) -> bool {
         self.cache_key.is_some()
             || self.cache.as_ref().is_some_and(|it| !it.files.is_empty() || it.files_hash.is_some())
+    }
+
+    /// Whether the step's own sources become part of an image that leaves the fleet.
+    pub fn has_exported_sources(&self) -> bool {
+        self.sources.iter().any(|source| source.exported)
     }
 
     /// The patterns to which the step's sources are limited, if it has `cache.only_files`.

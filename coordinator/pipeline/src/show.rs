@@ -8,7 +8,7 @@ use unicode_width::UnicodeWidthStr;
 
 use super::features::pull;
 use super::members::heads_of;
-use super::model::{Parent, Pipeline, PlannedStep, SnapshotRule, When};
+use super::model::{Parent, Pipeline, PlannedStep, SnapshotRule, SourceFiles, When};
 use super::row_limits::Limit;
 use super::rows::{ForEach, RowSource};
 use super::units::duration_text;
@@ -168,7 +168,8 @@ fn with(step: &PlannedStep, has_rows: bool) -> String {
         words.push("snapshot always".to_owned());
     }
     for source in &step.sources {
-        words.push(format!("{} → {}", source.path, source.target));
+        let files = if source.files == SourceFiles::Git { " (Git's files)" } else { "" };
+        words.push(format!("{}{files} → {}", source.path, source.target));
     }
     words.extend(features(step));
     if step.keep_going && step.when.is_passed() {

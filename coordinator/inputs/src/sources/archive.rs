@@ -7,6 +7,7 @@ use std::fs::{self, File, Permissions};
 use std::io::{self, BufRead, BufReader, Read};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Component, Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use flate2::bufread::MultiGzDecoder;
@@ -17,7 +18,8 @@ use tempfile::TempDir;
 use walkdir::WalkDir;
 
 use super::cache_files;
-use super::directory::{Directory, ENTRY_COST, Unfetched};
+use super::copied_lines::CommitLog;
+use super::directory::{Directory, ENTRY_COST, Origin, Unfetched};
 use super::error::SourceError;
 use super::pipeline::Sources;
 
@@ -78,9 +80,17 @@ impl Archive {
     }
 
     /// Wraps the checkout of a commit with this many entries and bytes. The limits of an uploaded archive apply.
-    pub fn of_checkout(root: &Path, scratch: &Path, entries: u64, bytes: u64) -> io::Result<Self> {
+    pub fn of_checkout(
+        root: &Path,
+        scratch: &Path,
+        entries: u64,
+        bytes: u64,
+        log: Option<Arc<dyn CommitLog>>,
+    ) -> io::Result<Self> {
         let work = (READS_MAX * (bytes + entries * ENTRY_COST)).max(READ_BYTES_MIN);
-        Ok(Self { directory: Directory::within(root, Path::new(""), scratch, work)?, _files: None })
+        let mut directory = Directory::within(root, Path::new(""), scratch, work)?;
+        directory.origin = Origin::Checkout(log);
+        Ok(Self { directory, _files: None })
     }
 
     /// Registers the files that are Git LFS pointers without fetched content. Packing any of these files then fails.

@@ -1,11 +1,12 @@
 //! Hashes the files that a step lists in `cache.files`, or that a template passes to `hash(…)`.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::{io, slice};
 
 use globset::{GlobBuilder, GlobSet};
 use longshore_pipeline::Pipeline;
@@ -14,23 +15,35 @@ use walkdir::WalkDir;
 
 use super::directory::{Directory, ENTRY_COST};
 use super::error::SourceError;
+use super::selection::{Selection, Selections};
 
 /// Fills in the hash of each step's files. Patterns are relative to `base`, and each is read once. Does blocking disk
 /// I/O.
 ///
 /// A second call fails if the files have changed since the first.
-pub(super) fn hash_all(pipeline: &mut Pipeline, base: &Directory) -> Result<(), SourceError> {
-    let mut known: BTreeMap<String, BlobHash> = BTreeMap::new();
+pub(super) fn hash_all(
+    pipeline: &mut Pipeline,
+    base: &Directory,
+    selections: &mut Selections,
+) -> Result<(), SourceError> {
+    let mut known = BTreeMap::new();
     for step in &mut pipeline.steps {
         let Some(cache) = step.cache.as_mut().filter(|cache| !cache.files.is_empty()) else { continue };
+        let sources = step.sources.iter().map(|source| selections.of(base, source));
+        let sources = sources.collect::<Result<Vec<_>, _>>()?;
         let mut hasher = blake3::Hasher::new();
         for pattern in &cache.files {
-            if !known.contains_key(pattern) {
-                let failed =
-                    |reason| SourceError::CacheFiles { step: step.name.clone(), pattern: pattern.clone(), reason };
-                known.insert(pattern.clone(), hash(pattern, base).map_err(failed)?);
+            let failed = |reason| SourceError::CacheFiles { step: step.name.clone(), pattern: pattern.clone(), reason };
+            let of_matches =
+                match known.entry((pattern.clone(), sources.iter().map(Selection::key).collect::<Vec<_>>())) {
+                    Entry::Occupied(known) => known.into_mut(),
+                    Entry::Vacant(new) => new.insert(hash_matches(pattern, base, &sources).map_err(failed)?),
+                };
+            // With `only_files`, a mistyped pattern cannot give a wrong hit, because the step then lacks the file too.
+            if !(cache.only_files && step.sources.iter().any(|source| is_within(pattern, &source.path))) {
+                check_matched(pattern, of_matches).map_err(failed)?;
             }
-            hasher.update(known[pattern].as_str().as_bytes());
+            hasher.update(BlobHash::finish(of_matches).as_str().as_bytes());
         }
         let hash = BlobHash::finish(&hasher);
         if cache.files_hash.replace(hash.clone()).is_some_and(|before| before != hash) {
@@ -44,24 +57,45 @@ pub(super) fn hash_all(pipeline: &mut Pipeline, base: &Directory) -> Result<(), 
 /// Hashes the files that match a pattern, including all files in matching directories. A pattern without matches is an
 /// error: otherwise a typo would give a constant hash, and the cached step would never run again.
 pub fn hash(pattern: &str, base: &Directory) -> Result<BlobHash, String> {
+    let hasher = hash_matches(pattern, base, &[])?;
+    check_matched(pattern, &hasher).map(|()| BlobHash::finish(&hasher))
+}
+
+fn hash_matches(pattern: &str, base: &Directory, sources: &[Selection]) -> Result<blake3::Hasher, String> {
     let mut hasher = blake3::Hasher::new();
-    each_match(pattern, base, |name, file| add_content(base, file, hasher.update(name).update(&[0])))?;
-    match (hasher.count(), pattern.contains('\\')) {
+    each_match(pattern, base, sources, |name, file| add_content(base, file, hasher.update(name).update(&[0])))?;
+    Ok(hasher)
+}
+
+fn check_matched(pattern: &str, of_matches: &blake3::Hasher) -> Result<(), String> {
+    match (of_matches.count(), pattern.contains('\\')) {
         (0, true) => Err("no file matches; write `/` between directories".to_owned()),
         (0, false) => {
             Err("no file matches; patterns are relative to the pipeline file, or with `on` to the repository"
                 .to_owned())
         }
-        _ => Ok(BlobHash::finish(&hasher)),
+        _ => Ok(()),
     }
+}
+
+/// Whether a pattern can match only paths below the directory `dir`, judging by how both are written.
+fn is_within(pattern: &str, dir: &str) -> bool {
+    let rest = Path::new(".").join(pattern);
+    let rest = rest.strip_prefix(Path::new(".").join(dir));
+    rest.is_ok_and(|rest| rest.iter().all(|part| part != ".."))
 }
 
 /// Returns the canonical paths of the files that a step's patterns match. If a file matches through a symbolic link,
 /// the link's path is included too.
-pub(super) fn paths(step: &StepName, patterns: &[String], base: &Directory) -> Result<BTreeSet<PathBuf>, SourceError> {
+pub(super) fn paths(
+    step: &StepName,
+    patterns: &[String],
+    base: &Directory,
+    source: &Selection,
+) -> Result<BTreeSet<PathBuf>, SourceError> {
     let mut paths = BTreeSet::new();
     for pattern in patterns {
-        let found = each_match(pattern, base, |_, file| {
+        let found = each_match(pattern, base, slice::from_ref(source), |_, file| {
             paths.insert(base.follow(file)?);
             let links = file.ancestors().filter(|path| path.is_symlink());
             paths.extend(links.filter_map(|link| Some(base.follow(link.parent()?).ok()?.join(link.file_name()?))));
@@ -73,10 +107,11 @@ pub(super) fn paths(step: &StepName, patterns: &[String], base: &Directory) -> R
 }
 
 /// Calls `found` for each matching file, sorted by name. `found` gets the name that matched the pattern, and the file's
-/// path on disk.
+/// path on disk. A file that `sources` leave out because Git ignores it does not match.
 fn each_match(
     pattern: &str,
     base: &Directory,
+    sources: &[Selection],
     mut found: impl FnMut(&[u8], &Path) -> io::Result<()>,
 ) -> Result<(), String> {
     // Only the directory before the first wildcard is walked.
@@ -98,9 +133,12 @@ fn each_match(
     let is_wanted = |entry: &walkdir::DirEntry| {
         let may_lead_outside = base.is_bounded() && (entry.depth() == 0 || entry.path_is_symlink());
         let may_match = || entry.file_name() != ".git" && (entry.depth() < depth || matches(entry.path()));
+        let is_ignored_dir = || entry.file_type().is_dir() && is_left_out(base, sources, entry.path());
         // Entries that do not match are charged to the budget too. The loop below reports an exhausted budget.
         base.spend(ENTRY_COST).is_err()
-            || ((entry.depth() == 0 || may_match()) && (!may_lead_outside || base.follow(entry.path()).is_ok()))
+            || ((entry.depth() == 0 || may_match())
+                && !is_ignored_dir()
+                && (!may_lead_outside || base.follow(entry.path()).is_ok()))
     };
 
     for entry in WalkDir::new(&root).follow_links(true).sort_by_file_name().into_iter().filter_entry(is_wanted) {
@@ -112,12 +150,22 @@ fn each_match(
             Err(error) if error.io_error().is_some_and(|error| error.kind() == io::ErrorKind::NotFound) => continue,
             entry => entry.map_err(|error| error.to_string())?.into_path(),
         };
-        if matches(&file) && file.is_file() {
+        if matches(&file) && file.is_file() && !is_left_out(base, sources, &file) {
             let name = [fixed.as_bytes(), below(&file).as_os_str().as_bytes()].concat();
             found(&name, &file).map_err(|error| format!("{} cannot be read: {error}", file.display()))?;
         }
     }
     Ok(())
+}
+
+/// Whether a path is inside some of the `sources`, but none of them has it.
+fn is_left_out(base: &Directory, sources: &[Selection], path: &Path) -> bool {
+    if !sources.iter().any(Selection::is_by_git) {
+        return false;
+    }
+    let Ok(real) = base.follow(path) else { return false };
+    let mut around = sources.iter().filter(|source| real.starts_with(&source.dir)).peekable();
+    around.peek().is_some() && !around.any(|source| source.has(&real))
 }
 
 fn add_content(base: &Directory, file: &Path, hasher: &mut blake3::Hasher) -> io::Result<()> {

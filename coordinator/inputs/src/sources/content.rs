@@ -15,12 +15,24 @@ use tar::EntryType;
 
 use super::git::Repository;
 
+/// How much of a `.git` directory a hash covers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum GitDirs {
+    /// Only what is checked out, so that two clones share their cached results.
+    CheckedOut,
+    /// Every file. Another clone's `.git` has its stashes, deleted commits and logins, which must not get into an
+    /// image that leaves the fleet.
+    Whole,
+}
+
 /// The hash of a source directory, from its manifest. Only a few files of `.git` are read from `dir`.
-pub(super) fn of_sources(dir: &Path, manifest: &Manifest) -> io::Result<BlobHash> {
+pub(super) fn of_sources(dir: &Path, manifest: &Manifest, git_dirs: GitDirs) -> io::Result<BlobHash> {
     let mut hasher = blake3::Hasher::new();
     let mut repositories = BTreeMap::<&[u8], Repository>::new();
     for (name, entry) in &manifest.0 {
-        if let Some(git) = ancestors(name).skip(1).filter(|dir| *dir == b".git" || dir.ends_with(b"/.git")).last() {
+        if git_dirs == GitDirs::CheckedOut
+            && let Some(git) = ancestors(name).skip(1).filter(|dir| *dir == b".git" || dir.ends_with(b"/.git")).last()
+        {
             let inside = String::from_utf8_lossy(&name[git.len() + 1..]);
             let content = if Repository::parses(&inside, entry.size) {
                 read_as_packed(&dir.join(OsStr::from_bytes(name)), entry)
@@ -51,13 +63,15 @@ fn read_as_packed(path: &Path, entry: &Entry) -> Option<Vec<u8>> {
 /// The hash of a build context, which is part of the names of built images. Reads the context's tar file from its
 /// start, and rewinds it afterwards. Root owns the files that a build copies, so the hash includes whether other users
 /// may read them.
-pub(super) fn of_context(mut pack: &File) -> io::Result<BlobHash> {
+pub(super) fn of_context(mut pack: &File, git_dirs: GitDirs) -> io::Result<BlobHash> {
     let mut hasher = blake3::Hasher::new();
     let mut repositories = BTreeMap::<PathBuf, Repository>::new();
     for entry in tar::Archive::new(BufReader::new(pack)).entries()? {
         let entry = entry?;
         let path = entry.path()?.into_owned();
-        if let Some(git) = path.ancestors().skip(1).filter(|dir| dir.ends_with(".git")).last() {
+        if git_dirs == GitDirs::CheckedOut
+            && let Some(git) = path.ancestors().skip(1).filter(|dir| dir.ends_with(".git")).last()
+        {
             let name = path.strip_prefix(git).unwrap_or(git).to_string_lossy();
             repositories.entry(git.to_owned()).or_default().add(&name, entry.size(), entry)?;
             continue;

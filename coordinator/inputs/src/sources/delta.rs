@@ -17,6 +17,7 @@ use super::directory::Directory;
 use super::error::{SourceError, in_scratch};
 use super::index::{FileStatus, Index, Layer};
 use super::pack::{self, Packed};
+use super::selection::Selection;
 use super::tar_file::TAR_HEADER_BYTES;
 
 /// The deltas' total size is limited to the base tar's size divided by this number. Every step unpacks the deltas, so
@@ -50,7 +51,7 @@ impl Statuses {
 /// changed. Returns `None` if the whole directory must be packed again.
 pub(super) fn pack(
     base: &Directory,
-    dir: &Path,
+    selection: &Selection,
     mut index: Index,
     deltas_max: usize,
 ) -> Result<Option<(Index, Packed)>, SourceError> {
@@ -71,7 +72,7 @@ pub(super) fn pack(
             statuses: Statuses::new(),
             room: Some((layers[0].tar.1 / BASE_SHARE).saturating_sub(spent)),
         };
-        let packed = pack::pack_some(base, dir, &mut |name, entry| scan.must_pack(name, entry))?;
+        let packed = pack::pack_some(base, selection, &mut |name, entry| scan.must_pack(name, entry))?;
         let manifest = scan.with_removals(packed.manifest().map_err(|error| in_scratch(base, error))?);
         let has_changes = manifest.0.iter().any(|(name, entry)| scan.below.0.get(name) != Some(entry));
         let deltas = kept - 1 + usize::from(has_changes);

@@ -4,9 +4,13 @@
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use longshore_protocol::encoding::decode;
+
+use super::copied_lines::CommitLog;
+use super::error::SourceError;
 
 /// The cost of visiting one directory entry, as the number of bytes that could be read in the same time.
 pub(super) const ENTRY_COST: u64 = 16 * 1024;
@@ -33,6 +37,18 @@ pub struct Directory {
     bounds: Option<Bounds>,
     /// In a checkout: the files whose content could not be fetched from Git LFS.
     pub(super) unfetched: Unfetched,
+    pub(super) origin: Origin,
+}
+
+/// Where a project's files come from.
+#[derive(Debug)]
+pub(super) enum Origin {
+    /// The machine of the user who runs this process.
+    Own,
+    /// An uploaded archive.
+    Upload,
+    /// A commit of a connected repository.
+    Checkout(Option<Arc<dyn CommitLog>>),
 }
 
 #[derive(Debug)]
@@ -48,7 +64,7 @@ impl Directory {
     /// A directory of the user who runs this process; its paths may lead anywhere. The empty path is the working
     /// directory.
     pub fn own(base: PathBuf) -> Self {
-        Self { base, scratch: std::env::temp_dir(), bounds: None, unfetched: Unfetched::new() }
+        Self { base, scratch: std::env::temp_dir(), bounds: None, unfetched: Unfetched::new(), origin: Origin::Own }
     }
 
     /// A directory in an untrusted project. At most `bytes_max` are read, and only below `root`.
@@ -56,7 +72,7 @@ impl Directory {
         let root = root.canonicalize()?;
         let base = root.join(base);
         let bounds = Some(Bounds { root, bytes_left: bytes_max.into() });
-        Ok(Self { base, scratch: scratch.to_owned(), bounds, unfetched: Unfetched::new() })
+        Ok(Self { base, scratch: scratch.to_owned(), bounds, unfetched: Unfetched::new(), origin: Origin::Upload })
     }
 
     /// Refuses a file that is an unfetched Git LFS pointer. A step would mistake the pointer for the real file.
@@ -95,6 +111,18 @@ impl Directory {
         let Some(Bounds { root, .. }) = &self.bounds else { return real };
         // Always report "not found", because different errors would reveal what exists outside the root.
         real.ok().filter(|real| real.starts_with(root)).ok_or_else(|| ErrorKind::NotFound.into())
+    }
+
+    /// Resolves the symbolic links in the path of a source directory or build context. Links inside such a directory
+    /// are never followed.
+    pub(super) fn real_directory(&self, path: &str) -> Result<PathBuf, SourceError> {
+        let path = self.base.join(path);
+        match self.follow(&path) {
+            Ok(real) if real.is_dir() => Ok(real),
+            Ok(_) => Err(SourceError::NotADirectory { path }),
+            Err(error) if error.kind() == ErrorKind::NotFound => Err(SourceError::Missing { path }),
+            Err(error) => Err(SourceError::Unreadable { source_dir: path.clone(), path, error }),
+        }
     }
 
     /// Reads a whole configuration file.

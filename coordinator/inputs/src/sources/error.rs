@@ -22,6 +22,8 @@ pub enum SourceError {
     Shrinking { path: PathBuf, source_dir: PathBuf },
     #[error("step `{step}`: `{pattern}` in `cache.files`: {reason}")]
     CacheFiles { step: StepName, pattern: String, reason: String },
+    #[error("the source directory {} has `files: git`, but {reason}", path.display())]
+    Git { path: PathBuf, reason: String },
     #[error("the Dockerfile {} does not exist", path.display())]
     NoDockerfile { path: PathBuf },
     #[error("the image of `{build}` cannot be based on the built image `{base}`: {reason}")]

@@ -8,10 +8,12 @@ use std::fs::{self, DirBuilder, Metadata};
 use std::io::{self, Write as _};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use longshore_protocol::Blob;
 use longshore_protocol::sources::{Decoder, Manifest, Name, encode_bytes};
+
+use super::selection::Selection;
 
 /// The format version, which is hashed into an index file's checksum. A file in another format then fails the check and
 /// is treated as damaged.
@@ -64,7 +66,7 @@ impl Indexes {
         Self { dir, destination: destination.to_owned() }
     }
 
-    pub(super) fn read(&self, source: &Path) -> Option<Index> {
+    pub(super) fn read(&self, source: &Selection) -> Option<Index> {
         let bytes = fs::read(self.file_of(source)).ok()?;
         let (content, checksum) = bytes.split_last_chunk()?;
         (blake3::derive_key(FORMAT, content) == *checksum).then(|| Index::decode(content))?
@@ -72,7 +74,7 @@ impl Indexes {
 
     /// Saves a source directory's index, and deletes the oldest indexes beyond the limit. The file is replaced
     /// atomically, so two commands can pack the same directory at once.
-    pub(super) fn write(&self, source: &Path, index: &Index) -> io::Result<()> {
+    pub(super) fn write(&self, source: &Selection, index: &Index) -> io::Result<()> {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.dir)?;
         let content = index.encode();
         let mut draft = tempfile::NamedTempFile::new_in(&self.dir)?;
@@ -86,8 +88,11 @@ impl Indexes {
         files.iter().rev().skip(FILES_MAX).try_for_each(|(_, path)| fs::remove_file(path))
     }
 
-    fn file_of(&self, source: &Path) -> PathBuf {
-        let name = [self.destination.as_bytes(), source.as_os_str().as_bytes()].join(&0);
+    fn file_of(&self, source: &Selection) -> PathBuf {
+        let mut name = [self.destination.as_bytes(), source.dir.as_os_str().as_bytes()].join(&0);
+        if source.is_by_git() {
+            name.extend(b"\0git");
+        }
         self.dir.join(blake3::hash(&name).to_string())
     }
 }

@@ -4,14 +4,17 @@
 //! [`tree`] packs one source directory. If an [`index`] records how the directory was last packed, only a [`delta`]
 //! with the changes is packed and stored.
 //!
-//! [`ignore_file`] excludes files, and [`docker_ignore`] excludes more from a build context. [`content`], [`git`] and
-//! [`cache_files`] compute the hashes for cache keys; [`builds`] links images that are built from each other.
+//! A [`selection`] limits a source to the files that Git lists in the [`work_tree`]. [`ignore_file`] excludes files,
+//! except for tracked files that only its [`copied_lines`] match, and [`docker_ignore`] excludes more from a build
+//! context. [`content`], [`git`] and [`cache_files`] compute the hashes for cache keys; [`builds`] links images that
+//! are built from each other.
 //! [`row_files`] reads the data files of `for_each`.
 
 mod archive;
 mod builds;
 mod cache_files;
 mod content;
+mod copied_lines;
 mod delta;
 mod directory;
 mod docker_ignore;
@@ -22,14 +25,20 @@ mod index;
 mod pack;
 mod pipeline;
 mod row_files;
+mod selection;
 mod tar_file;
+#[cfg(test)]
+mod test_project;
 mod tree;
+mod work_tree;
 
 pub use self::archive::{Archive, NotPacked, Uploaded};
 pub use self::cache_files::hash as hash_files;
+pub use self::copied_lines::CommitLog;
 pub use self::directory::{Directory, Unfetched};
 pub use self::error::SourceError;
 pub use self::ignore_file::{IGNORE_FILE, check_not_ignored, has_windows_separator};
 pub use self::index::Indexes;
 pub use self::pack::{Packed, pack_path};
 pub use self::pipeline::Sources;
+pub use self::work_tree::git as git_command;

@@ -22,6 +22,7 @@ use super::directory::{Directory, ENTRY_COST};
 use super::docker_ignore::{DockerIgnore, Verdict};
 use super::error::{SourceError, in_scratch};
 use super::ignore_file::{IgnoreRules, check_not_ignored};
+use super::selection::Selection;
 use super::tar_file::{BUFFER_BYTES, FileError, TarFile};
 
 /// How often a large file is read if it shrinks during the read. A file that shrinks every time is being rewritten
@@ -46,6 +47,8 @@ pub struct Packed {
     pub special: Vec<PathBuf>,
     /// Entries that another process deleted before they could be packed.
     pub vanished: Vec<PathBuf>,
+    /// Messages about tracked files that an ignore file of `init` has hidden.
+    pub(super) warnings: Vec<String>,
     /// In a build context: the name of the Dockerfile.
     pub(super) dockerfile: Option<String>,
 }
@@ -71,7 +74,16 @@ impl Packed {
     }
 
     pub(super) fn of_file(file: File, hash: BlobHash, bytes: u64) -> Self {
-        Self { file, hash, bytes, entries: 1, special: Vec::new(), vanished: Vec::new(), dockerfile: None }
+        Self {
+            file,
+            hash,
+            bytes,
+            entries: 1,
+            special: Vec::new(),
+            vanished: Vec::new(),
+            warnings: Vec::new(),
+            dockerfile: None,
+        }
     }
 }
 
@@ -93,9 +105,13 @@ pub(super) fn pack(base: &Directory, dir: &Path, dockerfile: Option<&str>) -> Re
 /// path in the tar.
 pub(super) type Filter<'f> = &'f mut dyn FnMut(&Path, &DirEntry) -> bool;
 
-/// Packs the entries that a filter wants, and the directories above them.
-pub(super) fn pack_some<'d>(base: &'d Directory, dir: &'d Path, filter: Filter<'d>) -> Result<Packed, SourceError> {
-    let mut packer = Packer { filter: Some(filter), ..Packer::new(base, dir)? };
+/// Packs the selected entries that a filter wants, and the directories above them.
+pub(super) fn pack_some<'d>(
+    base: &'d Directory,
+    selection: &'d Selection,
+    filter: Filter<'d>,
+) -> Result<Packed, SourceError> {
+    let mut packer = Packer { selection: Some(selection), filter: Some(filter), ..Packer::new(base, &selection.dir)? };
     packer.add_all()?;
     packer.finish()
 }
@@ -147,8 +163,9 @@ struct Packer<'d> {
     base: &'d Directory,
     dir: &'d Path,
     tar: TarFile,
-    ignored: IgnoreRules,
+    ignored: IgnoreRules<'d>,
     context_rules: DockerIgnore,
+    selection: Option<&'d Selection>,
     filter: Option<Filter<'d>>,
     /// The current entry's ancestor directories that are not packed yet, with their depths. They are packed as soon as
     /// something in them is.
@@ -169,6 +186,7 @@ impl<'d> Packer<'d> {
             tar: TarFile::new(base.scratch()).map_err(|error| in_scratch(base, error))?,
             ignored: IgnoreRules::default(),
             context_rules: DockerIgnore::default(),
+            selection: None,
             filter: None,
             pending: Vec::new(),
             dockerfile: None,
@@ -202,7 +220,8 @@ impl<'d> Packer<'d> {
             .map_err(|error| self.unreadable(entry.path(), error))?;
         let name = self.name(entry.path());
         let verdict = self.context_rules.verdict(name, is_dir);
-        if self.ignored.ignore(&entry) || verdict == Verdict::Out {
+        let is_selected = self.selection.is_none_or(|selection| selection.has(entry.path()));
+        if !is_selected || verdict == Verdict::Out || self.ignored.ignore(&entry) {
             return Ok(skip);
         }
         self.pending.retain(|(depth, _)| *depth < entry.depth());
@@ -321,8 +340,9 @@ impl<'d> Packer<'d> {
 
     fn finish(self) -> Result<Packed, SourceError> {
         let (file, hash, bytes) = self.tar.finish().map_err(|error| in_scratch(self.base, error))?;
-        let Self { entries, special, vanished, .. } = self;
-        Ok(Packed { file, hash, bytes, entries, special, vanished, dockerfile: None })
+        let Self { base, ignored, entries, special, vanished, .. } = self;
+        let warnings = ignored.doubtful.iter().map(|(dir, hidden)| hidden.warning(base, dir)).collect();
+        Ok(Packed { file, hash, bytes, entries, special, vanished, warnings, dockerfile: None })
     }
 
     /// The name that this path gets in the tar.

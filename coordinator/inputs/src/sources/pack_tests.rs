@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use tar::EntryType;
 
 use super::*;
-use crate::sources::content;
+use crate::sources::content::{self, GitDirs};
 use crate::sources::ignore_file::IGNORE_FILE;
 
 fn pack(dir: &Path) -> Result<Packed, SourceError> {
@@ -16,7 +16,7 @@ fn pack(dir: &Path) -> Result<Packed, SourceError> {
 }
 
 fn content_of(dir: &Path) -> BlobHash {
-    content::of_sources(dir, &pack(dir).unwrap().manifest().unwrap()).unwrap()
+    content::of_sources(dir, &pack(dir).unwrap().manifest().unwrap(), GitDirs::CheckedOut).unwrap()
 }
 
 fn touch(path: &Path, content: &str) {
@@ -319,7 +319,11 @@ fn a_file_that_only_its_owner_reads_makes_another_image_but_the_same_sources() {
     touch(&dir.path().join("a"), "");
     let content = |mode, is_build| {
         fs::set_permissions(dir.path().join("a"), fs::Permissions::from_mode(mode)).unwrap();
-        if is_build { content::of_context(&pack(dir.path()).unwrap().file).unwrap() } else { content_of(dir.path()) }
+        if is_build {
+            content::of_context(&pack(dir.path()).unwrap().file, GitDirs::CheckedOut).unwrap()
+        } else {
+            content_of(dir.path())
+        }
     };
     assert_eq!([content(0o600, false), content(0o664, true)], [content(0o644, false), content(0o644, true)]);
     assert_ne!(content(0o600, true), content(0o644, true));

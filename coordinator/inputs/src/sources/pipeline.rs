@@ -2,7 +2,6 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::path::{Path, PathBuf};
 
 use longshore_pipeline::{Parent, Pipeline, PlannedStep, SourceDir};
@@ -10,10 +9,12 @@ use longshore_protocol::BlobHash;
 use longshore_protocol::dockerfile::Dockerfile;
 use longshore_protocol::features::Build;
 
+use super::content::GitDirs;
 use super::directory::{Directory, PARSED_BYTE_COST};
 use super::error::{SourceError, in_scratch};
 use super::index::Indexes;
 use super::pack::{self, Packed};
+use super::selection::Selections;
 use super::tar_file::TAR_HEADER_BYTES;
 use super::tree::{Options, Tree};
 use super::{builds, cache_files, content, row_files};
@@ -25,13 +26,24 @@ const NAMED_DELTAS_MAX: usize = 4096;
 /// A pipeline's source directories and build contexts, each packed once, however many steps name it.
 #[derive(Debug, Default)]
 pub struct Sources {
-    /// The packed source directories, by directory, and by the patterns of `cache.only_files`.
-    trees: BTreeMap<(PathBuf, Option<Vec<String>>), Tree>,
+    trees: BTreeMap<TreeKey, Tree>,
     /// The packed build contexts with their content hashes, by directory and Dockerfile.
     contexts: BTreeMap<(PathBuf, String), (Packed, BlobHash)>,
     /// The blobs with the pipeline's data rows.
     rows: Vec<Packed>,
     indexes: Option<Indexes>,
+    selections: Selections,
+    /// The messages of [`warnings`](Self::warnings).
+    warnings: BTreeSet<String>,
+}
+
+/// Equal for the sources that share one packed directory.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct TreeKey {
+    dir: PathBuf,
+    is_by_git: bool,
+    /// The patterns of `cache.only_files`.
+    only: Option<Vec<String>>,
 }
 
 impl Sources {
@@ -49,14 +61,16 @@ impl Sources {
         base: &Directory,
         indexes: Option<Indexes>,
     ) -> Result<Self, SourceError> {
-        cache_files::hash_all(pipeline, base)?;
-        let mut sources = Self { rows: row_files::read_all(pipeline, base)?, indexes, ..Self::default() };
+        let mut sources = Self { indexes, ..Self::default() };
+        cache_files::hash_all(pipeline, base, &mut sources.selections)?;
+        sources.rows = row_files::read_all(pipeline, base)?;
         let uses: usize = pipeline.steps.iter().map(|step| step.sources.len()).sum();
         sources.add_trees(pipeline, base, SourceDir::DELTAS_MAX.min(NAMED_DELTAS_MAX / uses.max(1)))?;
         // Find each build's base images only once, because the instances of a matrix can have the same build.
         let mut bases: BTreeMap<_, Vec<String>> = BTreeMap::new();
+        let git_dirs = git_dirs_for(pipeline, |step| step.spec.features.build.is_some());
         for build in pipeline.builds_mut() {
-            let (packed, content) = sources.add_context(base, build)?;
+            let (packed, content) = sources.add_context(base, build, git_dirs)?;
             build.blob = Some(packed.blob());
             build.content = Some(content.clone());
             build.file = packed.dockerfile.clone().unwrap_or_default();
@@ -68,8 +82,13 @@ impl Sources {
         builds::link(pipeline)?;
         // Check that the files did not change during packing. Otherwise the result of new files could be cached under
         // the hash of the old ones.
-        cache_files::hash_all(pipeline, base)?;
+        cache_files::hash_all(pipeline, base, &mut sources.selections)?;
         Ok(sources)
+    }
+
+    /// Messages for the submitter, about tracked files that were left out and might be needed.
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
+        self.warnings.iter().cloned()
     }
 
     /// The blobs that the pipeline refers to but that were packed on an earlier occasion.
@@ -82,41 +101,54 @@ impl Sources {
     pub fn pack_whole(&mut self, pipeline: &mut Pipeline, base: &Directory) -> Result<(), SourceError> {
         self.trees.retain(|_, tree| tree.reused().next().is_none());
         self.add_trees(pipeline, base, 0)?;
-        cache_files::hash_all(pipeline, base)
+        cache_files::hash_all(pipeline, base, &mut self.selections)
     }
 
     /// Packs the source directories that are not packed yet.
     fn add_trees(&mut self, pipeline: &mut Pipeline, base: &Directory, deltas_max: usize) -> Result<(), SourceError> {
         let options = Options {
             with_content: pipeline.steps.iter().any(PlannedStep::is_cached),
+            git_dirs: git_dirs_for(pipeline, |step| !step.sources.is_empty()),
             with_manifest: may_need_updates(pipeline),
             indexes: self.indexes.as_ref(),
             deltas_max,
         };
         for step in &mut pipeline.steps {
-            let patterns = step.only_files().map(<[String]>::to_vec);
-            for source in &mut step.sources {
-                let dir = real_path(base, &base.path().join(&source.path))?;
-                let tree = match self.trees.entry((dir.clone(), patterns.clone())) {
+            for index in 0..step.sources.len() {
+                let selection = self.selections.of(base, &step.sources[index])?;
+                let only = step.only_files().map(<[String]>::to_vec);
+                let key = TreeKey { dir: selection.dir.clone(), is_by_git: selection.is_by_git(), only };
+                let tree = match self.trees.entry(key) {
                     Entry::Occupied(known) => known.into_mut(),
                     Entry::Vacant(new) => {
-                        let only = patterns.as_ref().map(|patterns| cache_files::paths(&step.name, patterns, base));
-                        new.insert(Tree::pack(base, &dir, only.transpose()?.as_ref(), options)?)
+                        let only = step
+                            .only_files()
+                            .map(|patterns| cache_files::paths(&step.name, patterns, base, &selection));
+                        let tree = new.insert(Tree::pack(base, &selection, only.transpose()?.as_ref(), options)?);
+                        self.warnings.extend(tree.packed.warnings.iter().cloned());
+                        tree
                     }
                 };
-                *source = SourceDir { path: source.path.clone(), target: source.target.clone(), ..tree.source.clone() };
+                let SourceDir { path, target, files, .. } = std::mem::take(&mut step.sources[index]);
+                step.sources[index] = SourceDir { path, target, files, ..tree.source.clone() };
             }
         }
         Ok(())
     }
 
     /// Packs a build context, unless that was done.
-    fn add_context(&mut self, base: &Directory, build: &Build) -> Result<&(Packed, BlobHash), SourceError> {
-        Ok(match self.contexts.entry((real_path(base, &base.path().join(&build.path))?, build.file.clone())) {
+    fn add_context(
+        &mut self,
+        base: &Directory,
+        build: &Build,
+        git_dirs: GitDirs,
+    ) -> Result<&(Packed, BlobHash), SourceError> {
+        Ok(match self.contexts.entry((base.real_directory(&build.path)?, build.file.clone())) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
                 let packed = pack::pack(base, &new.key().0, Some(&build.file))?;
-                let content = content::of_context(&packed.file).map_err(|error| in_scratch(base, error))?;
+                let content = content::of_context(&packed.file, git_dirs).map_err(|error| in_scratch(base, error))?;
+                self.warnings.extend(packed.warnings.iter().cloned());
                 new.insert((packed, content))
             }
         })
@@ -124,7 +156,7 @@ impl Sources {
 
     /// Iterates over the source directories and build contexts, each with its packed tar.
     pub fn iter(&self) -> impl Iterator<Item = (&Path, &Packed)> {
-        let trees = self.trees.iter().map(|((path, _), tree)| (path.as_path(), &tree.packed));
+        let trees = self.trees.iter().map(|(key, tree)| (key.dir.as_path(), &tree.packed));
         trees.chain(self.contexts.iter().map(|((path, _), (packed, _))| (path.as_path(), packed)))
     }
 
@@ -136,9 +168,19 @@ impl Sources {
     }
 }
 
-/// Whether a step may start from a snapshot that was cached with other sources (P36).
+/// How `.git` is hashed in the directories of the steps that `has_directory` selects.
+fn git_dirs_for(pipeline: &Pipeline, has_directory: impl Fn(&PlannedStep) -> bool) -> GitDirs {
+    let mut steps = pipeline.steps.iter().zip(pipeline.exported_steps());
+    if steps.any(|(step, is_exported)| is_exported && has_directory(step)) {
+        GitDirs::Whole
+    } else {
+        GitDirs::CheckedOut
+    }
+}
+
+/// Whether a step may start from a snapshot that was cached with other sources, or with only some of them (P36).
 fn may_need_updates(pipeline: &Pipeline) -> bool {
-    let cached = pipeline.steps.iter().filter(|step| step.is_cached_across_sources() && step.only_files().is_none());
+    let cached = pipeline.steps.iter().filter(|step| step.is_cached_across_sources());
     let cached: BTreeSet<_> = cached.map(|step| &step.name).collect();
     pipeline.steps.iter().any(|step| matches!(&step.parent, Parent::Step(parent) if cached.contains(parent)))
 }
@@ -152,19 +194,9 @@ fn bases_of(base: &Directory, packed: &Packed, build: &Build) -> Result<Vec<Stri
     Ok(file.bases(&build.args))
 }
 
-/// Resolves the symbolic links in a source directory's path. Links inside the directory are never followed.
-fn real_path(base: &Directory, path: &Path) -> Result<PathBuf, SourceError> {
-    match base.follow(path) {
-        Ok(real) if real.is_dir() => Ok(real),
-        Ok(_) => Err(SourceError::NotADirectory { path: path.to_owned() }),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Err(SourceError::Missing { path: path.to_owned() }),
-        Err(error) => Err(SourceError::Unreadable { path: path.to_owned(), source_dir: path.to_owned(), error }),
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use std::fs;
+    use std::{fs, io};
 
     use longshore_pipeline as pipeline;
 

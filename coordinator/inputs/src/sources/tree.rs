@@ -9,12 +9,13 @@ use longshore_pipeline::SourceDir;
 use longshore_protocol::BlobHash;
 use longshore_protocol::job::Delta;
 
-use super::content;
+use super::content::{self, GitDirs};
 use super::delta::{self, Statuses};
 use super::directory::Directory;
 use super::error::{SourceError, in_scratch};
 use super::index::{Index, Indexes, Layer};
 use super::pack::{self, Packed};
+use super::selection::Selection;
 
 /// The smallest directory that gets an index. A smaller directory is always packed whole: the requests for its deltas
 /// would cost more than its bytes.
@@ -24,6 +25,7 @@ const INDEXED_BYTES_MIN: u64 = 1 << 20;
 #[derive(Clone, Copy)]
 pub(super) struct Options<'a> {
     pub(super) with_content: bool,
+    pub(super) git_dirs: GitDirs,
     pub(super) with_manifest: bool,
     pub(super) indexes: Option<&'a Indexes>,
     /// The most deltas that a directory is allowed to have. With 0, an index is written but not read.
@@ -45,19 +47,19 @@ impl Tree {
     /// Packs a source directory. If `only` is given, packs only the files with those canonical paths.
     pub(super) fn pack(
         base: &Directory,
-        dir: &Path,
+        selection: &Selection,
         only: Option<&BTreeSet<PathBuf>>,
         options: Options<'_>,
     ) -> Result<Self, SourceError> {
         let failed = |error| in_scratch(base, error);
         let mut indexes = options.indexes.filter(|_| only.is_none());
-        let last = indexes.filter(|_| options.deltas_max > 0).and_then(|indexes| indexes.read(dir));
-        let changes = last.map(|index| delta::pack(base, dir, index, options.deltas_max)).transpose()?.flatten();
+        let last = indexes.filter(|_| options.deltas_max > 0).and_then(|indexes| indexes.read(selection));
+        let changes = last.map(|index| delta::pack(base, selection, index, options.deltas_max)).transpose()?.flatten();
         let (index, packed) = if let Some(changes) = changes {
             changes
         } else {
             let mut statuses = Statuses::new();
-            let packed = pack::pack_some(base, dir, &mut |name, entry| {
+            let packed = pack::pack_some(base, selection, &mut |name, entry| {
                 if let Some(metadata) = indexes.and_then(|_| entry.metadata().ok()) {
                     statuses.note(name, &metadata);
                 }
@@ -71,10 +73,10 @@ impl Tree {
             let layer = Layer { tar: packed.blob(), manifest: packed.manifest().map_err(failed)? };
             (Index { layers: vec![layer], statuses: statuses.by_name }, packed)
         };
-        if let Some(Err(error)) = indexes.map(|indexes| indexes.write(dir, &index)) {
+        if let Some(Err(error)) = indexes.map(|indexes| indexes.write(selection, &index)) {
             tracing::debug!(%error, "cannot write the index of a source directory");
         }
-        Self::of_index(base, dir, &index, packed, options).map_err(failed)
+        Self::of_index(base, &selection.dir, &index, packed, options).map_err(failed)
     }
 
     fn of_index(base: &Directory, dir: &Path, index: &Index, packed: Packed, options: Options<'_>) -> io::Result<Self> {
@@ -93,7 +95,7 @@ impl Tree {
             source.deltas.push(Delta { tar: layer.tar.clone(), manifest: manifest_of(layer)? });
         }
         if options.with_content || !source.deltas.is_empty() {
-            source.content = Some(content::of_sources(dir, &index.manifest())?);
+            source.content = Some(content::of_sources(dir, &index.manifest(), options.git_dirs)?);
         }
         Ok(Self { source, packed, manifests })
     }

@@ -27,7 +27,7 @@ use crate::features::secrets::RawSecret;
 use crate::features::services::RawService;
 use crate::features::shape::RawResources;
 use crate::features::split::RawSplit;
-use crate::model::SnapshotRule;
+use crate::model::{SnapshotRule, SourceFiles};
 use crate::normalize::normalized;
 use crate::syntax::scalars::{DurationText, Either, MAY_BE_EMPTY, Scalar, SizeText, Templated};
 use crate::triggers::keys::{RawCheckout, RawOn, RawStatuses};
@@ -290,6 +290,8 @@ pub(crate) struct RawSource {
     /// The absolute path in the container that receives the directory's content. It is created if it is missing.
     #[schemars(extend("examples" = ["/src"]))]
     pub(crate) target: String,
+    /// Which files are copied: `all`, the default, or with `git` those that Git tracks or would add.
+    pub(crate) files: Option<SourceFiles>,
 }
 
 /// The value of `cache`: a boolean, or detailed settings.

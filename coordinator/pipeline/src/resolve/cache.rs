@@ -54,9 +54,11 @@ pub(crate) fn pass_on_withheld_sources(steps: &mut [PlannedStep]) {
             && let Some(of_parent) = withheld.get(parent)
         {
             let is_repeated = |source: &SourceDir| {
-                step.sources
-                    .iter()
-                    .any(|own| own.path == source.path && Path::new(&own.target) == Path::new(&source.target))
+                step.sources.iter().any(|own| {
+                    own.path == source.path
+                        && own.files == source.files
+                        && Path::new(&own.target) == Path::new(&source.target)
+                })
             };
             step.sources =
                 of_parent.iter().filter(|source| !is_repeated(source)).chain(&step.sources).cloned().collect();

@@ -162,7 +162,13 @@ impl Resolver<'_> {
             let target = self.render(&source.target, place.get("target"), values);
             let check = |target: &str| limits::absolute("the target", target);
             let target = target.filter(|target| self.check(check(target), place.get("target")).is_some());
-            sources.push(path.zip(target).map(|(path, target)| SourceDir { path, target, ..SourceDir::default() }));
+            let files = source.files.unwrap_or_default();
+            sources.push(path.zip(target).map(|(path, target)| SourceDir {
+                path,
+                target,
+                files,
+                ..SourceDir::default()
+            }));
         }
         sources.into_iter().collect()
     }

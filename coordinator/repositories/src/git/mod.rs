@@ -20,6 +20,7 @@ mod history;
 mod index;
 mod lfs;
 mod listing;
+mod log;
 mod mirror;
 mod output;
 mod submodules;

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::{fs, io, mem};
 
 use longshore_documents::random;
-use longshore_inputs::sources::Unfetched;
+use longshore_inputs::sources::{CommitLog, Unfetched};
 use longshore_protocol::process::blocking;
 
 use super::cleanup;
@@ -17,6 +18,7 @@ use super::files::{Files, Update};
 use super::history::History;
 use super::lfs::replace::Lfs;
 use super::listing::{Listing, Size};
+use super::log::MirrorLog;
 use super::mirror::Mirror;
 use super::submodules::{Module, SubmoduleAccess, Submodules};
 
@@ -54,6 +56,8 @@ pub struct CheckedOut {
     pub size: Size,
     /// The Git LFS files that could not be downloaded. No step may get them as sources.
     pub unfetched: Unfetched,
+    /// The history that leads to the commit. Only a simulated checkout has none.
+    pub log: Option<Arc<dyn CommitLog>>,
 }
 
 /// The state of the checkout on disk. INVARIANT: `root` has exactly what the other fields describe.
@@ -118,7 +122,8 @@ impl Tree {
         if wanted.history.is_some() {
             size.bytes += mirror.bytes().await;
         }
-        Ok(CheckedOut { root: disk.root.clone(), size, unfetched })
+        let log = MirrorLog { mirror: mirror.clone(), commit: commit.to_owned() };
+        Ok(CheckedOut { root: disk.root.clone(), size, unfetched, log: Some(Arc::new(log)) })
     }
 }
 

@@ -102,6 +102,7 @@ impl Service {
         planned
             .warnings
             .into_iter()
+            .chain(sources.warnings())
             .chain(planned.pipeline.row_assumptions())
             .for_each(|warning| warnings.add(warning));
         let tenant = ticket.tenant.clone();

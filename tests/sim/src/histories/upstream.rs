@@ -162,6 +162,7 @@ impl Upstream for SimUpstream {
                 root: self.checkout.clone(),
                 size: Size { entries: 100, bytes: 1 << 20 },
                 unfetched: [].into(),
+                log: None,
             }
         })
     }
