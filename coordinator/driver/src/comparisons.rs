@@ -37,7 +37,7 @@ impl Comparisons {
             let update =
                 Update::load(&comparison.survey, &comparison.sources, |(hash, bytes)| read(&blobs, hash, bytes));
             let obstacle = match timeout(TIME_MAX, Box::pin(update)).await {
-                Ok(update) => update.err(),
+                Ok(update) => update.and_then(|update| update.check_for_hit().map_err(|it| it.to_string())).err(),
                 Err(_) => Some("the manifests could not be read in time".to_owned()),
             };
             // Ignore a send error, which occurs only when this coordinator has stopped leading.

@@ -24,8 +24,8 @@ pub struct TrackedSources {
     /// time.
     pub overwritten: Vec<EarlierUpdate>,
     /// Whether the parent step used `only_files`, and so saw only some of the source files. The parent might have
-    /// compiled stubs in place of the missing files. To make build tools recompile, this step's sources must get newer
-    /// timestamps than anything in the parent's snapshot.
+    /// compiled stubs in place of the missing files. To make build tools recompile, the sources that the parent's
+    /// snapshot lacks must get newer timestamps than anything in it.
     pub completes_parent: bool,
     /// Whether the worker records the state of the source files after the command, so that later runs can update them.
     pub survey: bool,

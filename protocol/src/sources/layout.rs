@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use super::manifest::{Entry, MANIFEST_BYTES_MAX, Manifest, Name};
+use super::manifest::{Entry, Kind, MANIFEST_BYTES_MAX, Manifest, Name};
 use crate::hashes::Blob;
 use crate::job::Source;
 use crate::process::blocking;
@@ -51,6 +51,16 @@ impl Layout {
             layout = blocking(move || layout.with(&target, &manifest)).await;
         }
         Ok(layout)
+    }
+
+    /// The entry that the sources have at a path in the container.
+    pub fn entry(&self, name: &[u8]) -> Option<&Entry> {
+        self.entries.get(name).map(|placed| &placed.entry)
+    }
+
+    /// The paths of the regular files.
+    pub fn files(&self) -> impl Iterator<Item = &Name> {
+        self.entries.iter().filter(|(_, placed)| placed.entry.kind == Kind::File).map(|(name, _)| name)
     }
 
     /// Adds one more source.

@@ -49,16 +49,10 @@ impl<'a> Surveyor<'a> {
         Self { layout, intact: BTreeMap::new(), touched: BTreeSet::new(), built_at: now }
     }
 
-    /// Whether this path comes from the sources. [`add`](Self::add) uses the content hash only for such paths, so the
-    /// caller need not hash files that the step produced.
-    pub fn is_source(&self, name: &[u8]) -> bool {
-        self.layout.entries.contains_key(name)
-    }
-
     /// Records one file, directory or link that was found in the container. A directory must be added before its
-    /// contents.
+    /// contents. The hash of an entry that is not among the sources is not used.
     pub fn add(&mut self, name: &[u8], found: &Entry, owner: Owner) {
-        let given = self.layout.entries.get(name).map(|placed| &placed.entry);
+        let given = self.layout.entry(name);
         if given.is_none_or(|given| given.mtime != found.mtime) {
             self.built_at = self.built_at.max(found.mtime);
         }

@@ -21,6 +21,8 @@ pub struct Update {
     pub owners: BTreeMap<usize, Owner>,
     /// The written entries need a later modification time than this, in seconds since the Unix epoch.
     pub built_at: u64,
+    /// The first path outside `.git` that the snapshot's sources lack.
+    added: Option<Name>,
 }
 
 /// Why a cached snapshot cannot be updated to new sources. In each case, the updated snapshot could differ from the
@@ -30,6 +32,10 @@ pub enum NotUpdatable {
     /// A source file was deleted. Anything that was built from it would remain in the snapshot.
     #[error("{0} was deleted")]
     Deleted(String),
+    /// A path is new. No build tool knows that it depends on the absence of a file, such as a header that would
+    /// shadow another, or a fixture in a directory that a macro lists.
+    #[error("{0} is new")]
+    Added(String),
     /// An entry changed its type, or a link changed its target. Build tools could miss a changed link, because they
     /// follow it and see only the target's modification time, which may be old.
     #[error("{0} has another type, or is a link that leads elsewhere")]
@@ -58,6 +64,12 @@ impl Update {
         .await
     }
 
+    /// Checks that the updated snapshot is as good as a new run of the cached step. Only the coordinator asks this. A
+    /// worker still writes new paths, because a coordinator before 0.5.0 may have counted the step as a hit.
+    pub fn check_for_hit(&self) -> Result<(), NotUpdatable> {
+        self.added.as_ref().map_or(Ok(()), |name| Err(NotUpdatable::Added(shown(name))))
+    }
+
     /// Computes the changes that bring a snapshot's source files, recorded in `survey`, up to date with the new sources
     /// in `layout`.
     pub fn between(survey: &Survey, layout: &Layout) -> Result<Self, NotUpdatable> {
@@ -84,7 +96,9 @@ impl Update {
             owners.insert(placed.source, *owner.ok_or_else(|| NotUpdatable::Conflict(shown(name)))?);
             written.insert(name.clone(), placed.source);
         }
-        Ok(Self { cleared, written, owners, built_at: survey.built_at })
+        let is_inside_git = |name: &[u8]| ancestors(name).nth(1).is_some_and(is_in_git);
+        let added = written.keys().find(|name| !survey.given.0.contains_key(*name) && !is_inside_git(name)).cloned();
+        Ok(Self { cleared, written, owners, built_at: survey.built_at, added })
     }
 }
 

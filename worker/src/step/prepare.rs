@@ -107,10 +107,14 @@ async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> 
             match inherited.map_err(|error| End::infra(InfraStage::Prepare, error.to_string()))? {
                 Inherited::Container => {}
                 Inherited::Snapshot(fork) if task.job.spec.features.push.is_some() => {
+                    // P36: only a run that a coordinator before 0.5.0 accepted can have such a parent.
                     if task.job.spec.features.tracked_sources.as_ref().is_some_and(|it| it.update.is_some()) {
-                        return Err(End::infra(InfraStage::Prepare, "the cached parent's sources cannot be updated"));
+                        return Err(End::error(
+                            "the cached parent has another run's sources; run the pipeline again with --no-cache",
+                        ));
                     }
-                    return image_to_push(context, task, fork.snapshot).await;
+                    ensure_form(context, task, fork.snapshot.as_str()).await?;
+                    return Ok(Prepared::Image(fork.snapshot.0));
                 }
                 Inherited::Snapshot(fork) => {
                     create_container(context, task, fork.snapshot.to_string()).await?;
@@ -148,19 +152,8 @@ async fn start_from_staged<E: Engine>(
     if staged.is_new || task.job.spec.features.row.is_none() {
         task.staged = Some(Box::new(staged.id.clone()));
     }
-    if task.job.spec.features.push.is_some() {
-        return image_to_push(context, task, staged.id.clone()).await;
-    }
     start_from(context, task, staged.id.to_string(), fork).await?;
     inject_files(context, task, Some(staged.has)).await.map(|()| Prepared::Container)
-}
-
-async fn image_to_push<E: Engine>(
-    context: &Context<E>,
-    task: &mut Task,
-    snapshot: SnapshotId,
-) -> Result<Prepared, End> {
-    ensure_form(context, task, snapshot.as_str()).await.map(|()| Prepared::Image(snapshot.0))
 }
 
 /// Reuses an idle container of the step's group of siblings (`fork`), or else creates a container from `image`.

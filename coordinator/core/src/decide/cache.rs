@@ -30,11 +30,11 @@ impl Core {
         if self.is_comparing_sources(id, index) || self.follow_running(id, index, &key, now, out) {
             return true;
         }
-        let missed = self.equal.has_missed(&key, id, index);
-        if !missed {
-            self.equal.look_up(key, id, index);
+        if self.equal.has_missed(&key, id, index) {
+            return self.defers_to_running(id, index, &key, now);
         }
-        !missed
+        self.equal.look_up(key, id, index);
+        true
     }
 
     pub(super) fn on_looked_up(

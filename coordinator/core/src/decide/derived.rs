@@ -285,6 +285,17 @@ impl Core {
         self.leave_group(id, step);
         self.equal.stop_waiting(id, step);
         self.sources_checks.remove(&(id, step));
+        self.deferrals.remove(&(id, step));
+    }
+
+    /// Called when an attempt's cache record is made, or will not be. The equal steps that have missed the cache look
+    /// again, because their miss may be outdated (P25).
+    fn stop_leading(&mut self, key: AttemptKey) {
+        for (run, step) in self.equal.close(key) {
+            self.equal.stop_waiting(run, step);
+            self.leave_lane(run, step);
+            self.changed.insert((run, step));
+        }
     }
 
     /// P25: looks up a parent step in the cache again after its last child has finished. No step needs the parent's
@@ -300,7 +311,7 @@ impl Core {
 
     fn log_closed(&mut self, key: AttemptKey) -> Shown {
         self.fleet.logs.close(key);
-        self.equal.close(key);
+        self.stop_leading(key);
         self.changed.extend(is_of_row(key.step).then_some((key.run, key.step)));
         let run = &self.state.runs[&key.run];
         if run.is_detached() {
@@ -350,12 +361,12 @@ impl Core {
         self.ready.refunded(&run.planned(key.step).spec.pool, &run.tenant, key.run);
         self.stop_waiting(key.run, key.step);
         self.stop_following(key);
-        let attempt = self.state.attempt(key);
-        let makes_record =
-            attempt.result().is_some_and(|result| result.outcome.is_passed() || self.is_final_failure_of_row(key));
+        let result = self.state.attempt(key).result();
+        let makes_record = result.is_some_and(|result| result.outcome.is_passed() || self.is_final_failure_of_row(key));
         if !makes_record {
-            self.equal.close(key);
+            self.stop_leading(key);
         }
+        let attempt = self.state.attempt(key);
         if let (Some(accepted), Some(demand)) = (attempt.accepted_at, self.demand_key(key.run, key.step)) {
             self.demands.sibling_ended(demand, at.saturating_sub(accepted), at);
         }

@@ -101,6 +101,8 @@ pub struct Core {
     /// The progress of comparing source files, for each waiting step whose cached result was made from different
     /// sources (P36).
     sources_checks: BTreeMap<(RunId, usize), sources::SourcesCheck>,
+    /// The steps that wait, or have waited, for an equal step with different sources (P36).
+    deferrals: BTreeMap<(RunId, usize), sources::Deferral>,
     /// The steps that wait for a host because it has their image, each with the tick at which the wait began.
     beside_images: BTreeMap<(RunId, usize), u64>,
     /// The steps that have given up that wait at the last tick.
@@ -225,6 +227,7 @@ impl Core {
             demands: Demands::default(),
             equal: EqualSteps::default(),
             sources_checks: BTreeMap::new(),
+            deferrals: BTreeMap::new(),
             taking_any_host: BTreeSet::new(),
             beside_images: BTreeMap::new(),
             resolving: BTreeMap::new(),
@@ -263,7 +266,8 @@ impl Core {
                 // Ignore a run that is already known, because a client can submit it twice. Invalid pipelines were
                 // refused earlier.
                 if !self.state.runs.contains_key(run) && Graph::of(pipeline).is_ok() {
-                    let pipeline = pipeline.clone();
+                    let mut pipeline = pipeline.clone();
+                    pipeline.mark_exported_sources();
                     self.append(Entry::Submitted { run: *run, tenant: tenant.clone(), pipeline }, now, &mut out);
                     self.cancel_older_runs(*run, now, &mut out);
                     self.settle_run(*run, now, &mut out);

@@ -8,8 +8,19 @@ use longshore_protocol::capabilities::Capability;
 use longshore_protocol::{Blob, RunId};
 
 use super::{Core, Decision};
-use crate::journal::{CacheRecord, Comparison};
-use crate::state::Run;
+use crate::journal::{CacheKey, CacheRecord, Comparison, Millis};
+use crate::state::{AttemptKey, Run};
+
+/// The longest wait for an equal step with different sources. Most installations are shorter, and a command that hangs
+/// because of its own commit must not hold up the other commits until its timeout.
+const DEFERRAL_MAX_MS: Millis = 10 * 60 * 1000;
+
+/// A step's wait for the attempt of an equal step with different sources.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Deferral {
+    attempt: AttemptKey,
+    until: Millis,
+}
 
 /// The progress of checking whether a cached snapshot can be updated to a waiting step's source files.
 #[derive(Debug, PartialEq, Eq)]
@@ -78,6 +89,38 @@ impl Core {
             return Err("no worker has its snapshot");
         }
         Ok(survey)
+    }
+
+    /// Whether a step that has missed the cache waits for a running step with the same key but different sources.
+    ///
+    /// The step does not take that step's result, which may be a failure of the other sources. It looks in the cache
+    /// again afterwards. It waits for one attempt only, so that steps which cannot share run side by side.
+    pub(super) fn defers_to_running(&mut self, id: RunId, index: usize, key: &CacheKey, now: Millis) -> bool {
+        let Some(attempt) = self.equal.running(key) else { return false };
+        let run = &self.state.runs[&id];
+        let other = &self.state.runs[&attempt.run];
+        let planned = run.planned(index);
+        let may_be_updated = run.is_surveyed(index)
+            && other.is_surveyed(attempt.step)
+            && run.required_sources(index) != other.required_sources(attempt.step)
+            && planned.snapshot != SnapshotRule::Always;
+        // The wait would count towards a `queue_timeout`, and so could fail the step.
+        if !may_be_updated || planned.queue_timeout_ms.is_some() {
+            return false;
+        }
+        let deferral = *self.deferrals.entry((id, index)).or_insert(Deferral { attempt, until: now + DEFERRAL_MAX_MS });
+        let waits = deferral.attempt == attempt && now < deferral.until;
+        if waits {
+            self.timers.insert((deferral.until, id, index));
+        }
+        waits
+    }
+
+    /// The run whose equal step a step is waiting for, if any.
+    pub(crate) fn deferred_to(&self, id: RunId, index: usize) -> Option<RunId> {
+        let attempt = self.deferrals.get(&(id, index))?.attempt;
+        let key = self.state.runs[&id].cache_key(index)?;
+        (self.equal.running(&key) == Some(attempt)).then_some(attempt.run)
     }
 
     pub(super) fn on_compared(&mut self, comparison: &Comparison, obstacle: Option<&String>) {

@@ -69,13 +69,13 @@ impl EqualSteps {
         self.running.get(key).copied()
     }
 
-    /// Stops further steps from waiting for this attempt's result.
-    pub(crate) fn close(&mut self, attempt: AttemptKey) {
-        if let Some(key) = self.keys.remove(&attempt)
-            && self.running(&key) == Some(attempt)
-        {
+    /// Stops further steps from waiting for this attempt's result. Returns the steps that have missed its cache key.
+    pub(crate) fn close(&mut self, attempt: AttemptKey) -> Steps {
+        let Some(key) = self.keys.remove(&attempt) else { return Steps::new() };
+        if self.running(&key) == Some(attempt) {
             self.running.remove(&key);
         }
+        self.missed.get(&key).cloned().unwrap_or_default()
     }
 
     pub(crate) fn follow(&mut self, leader: &AttemptId, follower: AttemptKey) {

@@ -59,10 +59,11 @@ pub(super) fn of_steps(tenant: &str, pipeline: &Pipeline, graph: &Graph) -> Vec<
 
 /// Computes a step's recipe (its cache key without the image) from its parent's recipe. P36: the recipe normally
 /// includes the inherited source files. They are left out if the step has children and sets `cache.key` or
-/// `cache.files`, because outdated sources are then updated before the children run.
+/// `cache.files`, because outdated sources are then updated before the children run. Exported sources are never left
+/// out.
 fn inherit(tenant: &str, step: &PlannedStep, parent: Option<&Inherited>, has_children: bool) -> Inherited {
     let mut recipe = recipe(tenant, step, parent.map(|parent| &parent.recipe));
-    let mut omits_sources = step.is_cached_across_sources() && !step.sources.is_empty();
+    let mut omits_sources = step.is_cached_across_sources() && !step.sources.is_empty() && !step.has_exported_sources();
     if let Some(parent) = parent.filter(|parent| parent.omits_sources) {
         if step.is_cached_across_sources() && has_children {
             omits_sources = true;
@@ -72,7 +73,11 @@ fn inherit(tenant: &str, step: &PlannedStep, parent: Option<&Inherited>, has_chi
     }
     let own: Vec<_> = step.sources.iter().map(SourceDir::content_hash).collect();
     let sources = hash_of(&(parent.map(|parent| &parent.sources), own));
-    if !has_children && parent.is_some_and(|parent| parent.withholds_sources) {
+    // An exported step gets a key that no other step has, even if its recipe already covers its sources. A snapshot
+    // that was made for the fleet alone may have a layer with other sources.
+    if step.has_exported_sources() {
+        recipe = recipe.with(&hash_of(&("exported", &sources)));
+    } else if !has_children && parent.is_some_and(|parent| parent.withholds_sources) {
         recipe = recipe.with(&sources);
     }
     Inherited { recipe, sources, omits_sources, withholds_sources: step.only_files().is_some() }

@@ -15,7 +15,7 @@ impl Run {
     pub(crate) fn tracked_sources(&self, step: usize) -> Option<Box<TrackedSources>> {
         let update = self.pending_update(step).cloned();
         let overwritten: Vec<_> = self.overwritten_updates(step).collect();
-        let survey = self.required_sources(step).is_some() && self.can_compare_sources(step);
+        let survey = self.is_surveyed(step);
         let completes_parent = self.completes_parent(step);
         if update.is_none() && !completes_parent && overwritten.is_empty() && !survey {
             return None;
@@ -27,6 +27,14 @@ impl Run {
         });
         let inherited = parent.map(|parent| self.sources_seen_by(parent)).unwrap_or_default();
         Some(Box::new(TrackedSources { inherited, update, has_siblings, overwritten, completes_parent, survey }))
+    }
+
+    /// Whether a step's worker records the state of its sources, so that runs with other sources can use its snapshot.
+    pub(crate) fn is_surveyed(&self, step: usize) -> bool {
+        // The key of a step with `only_files` covers its own sources, so only its ancestors' sources can differ.
+        let has_only_its_key = self.planned(step).has_only_files
+            && self.sources_newest_first(step).count() == self.planned(step).sources.len();
+        self.required_sources(step).is_some() && self.can_compare_sources(step) && !has_only_its_key
     }
 
     /// P28: the capabilities that a worker needs for a step. The worker need not be able to record how the step changed

@@ -16,6 +16,8 @@ pub enum WaitsFor {
     Steps(Vec<StepName>),
     /// The step is waiting for an older run in the same concurrency group to end.
     Run(RunId),
+    /// The step is waiting for an equal step of this run, which has different sources, to fill the cache (P36).
+    EqualStep(RunId),
     /// A person's approval.
     Approval,
     /// The backoff of the step's retry.
@@ -152,6 +154,9 @@ impl Core {
         }
         if let Some(waits) = self.waits_for_turn(id, index) {
             return Some(waits);
+        }
+        if let Some(other) = self.deferred_to(id, index) {
+            return Some(WaitsFor::EqualStep(other));
         }
         if self.demands.has_no_host(id, index) {
             return Some(WaitsFor::Transfer);

@@ -6,6 +6,10 @@ use longshore_protocol::{PoolName, WorkerId};
 use super::words::{self, list};
 use crate::journal::CacheLook;
 
+/// Explains the cache miss of a step whose sources become part of an image that leaves the fleet.
+pub(super) const EXPORTED: &str = "the cache had no result for the same image, earlier steps, command, environment and \
+     sources; all its sources count, because they end up in the image of a `push` or of `snapshot: always`";
+
 /// Builds the sentence that explains a cache miss. `look` lists the workers whose local caches were considered. It is
 /// `None` if the coordinator looked in its own cache records instead.
 pub(super) fn missed(key: &str, look: Option<&CacheLook>, owner: Option<&WorkerId>, pool: &PoolName) -> String {

@@ -86,6 +86,9 @@ fn waits_for_turn(waits: &WaitsFor) -> Option<String> {
                  ahead of it"
             )
         }
+        WaitsFor::EqualStep(run) => {
+            format!("it waits for an equal step of run {run}, whose result it can probably update to its own sources")
+        }
         WaitsFor::Transfer => "it waits until a host of its pool has fetched the files that it starts from".to_owned(),
         WaitsFor::Image { reference } => format!("it waits until a worker has found or pulled the image {reference}"),
         WaitsFor::Registry { registry, probe_in_secs } => format!(

@@ -391,6 +391,7 @@ impl<'a> Timeline<'a> {
                 (_, Some(reason)) => {
                     format!("the cached result could not be updated to the sources of this run: {reason}")
                 }
+                _ if self.step.has_exported_sources() => cache::EXPORTED.to_owned(),
                 (Some(key), None) => cache::missed(key, current.cache, owner, self.pool()),
                 (None, None) => cache::no_result(self.step),
             };

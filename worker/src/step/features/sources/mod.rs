@@ -2,12 +2,13 @@
 //!
 //! [`inject`] writes a source from its base and deltas. [`update`] brings a cached parent's sources up to date, using
 //! the [`survey`] in which the parent's worker recorded the state of those sources. [`stage`] keeps either result as a
-//! snapshot, where many steps would repeat the work.
+//! snapshot, where many steps would repeat the work. [`withheld`] dates the files that a parent did not get.
 
 mod inject;
 pub(crate) mod stage;
 pub(super) mod survey;
 mod update;
+mod withheld;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -43,11 +44,15 @@ pub(super) async fn inject_all<E: Engine>(
 ) -> Result<Vec<String>, End> {
     let to = Destination { container, user: spec.user.as_deref(), caches: &spec.features.shape.caches };
     let mut updated = BTreeSet::new();
-    let time_of_all = update::time_of_withheld(spec.features.tracked_sources.as_deref()).await;
-    let mut mtime = time_of_all.unwrap_or(0);
+    let mut withheld = None;
+    let mut mtime = 0;
     if let Some(tracked) = &spec.features.tracked_sources {
         if staged != Some(Staged::Update) {
             Box::pin(update::apply(context, to, tracked)).await?;
+        }
+        if tracked.completes_parent {
+            let times = Box::pin(withheld::times(context, container, &tracked.inherited, &spec.sources)).await?;
+            mtime = withheld.insert(times).of_others;
         }
         for earlier in &tracked.overwritten {
             let sources = tracked.inherited.get(..earlier.sources).unwrap_or_default();
@@ -56,19 +61,20 @@ pub(super) async fn inject_all<E: Engine>(
             updated.extend(update.written.into_keys());
         }
     }
-    let keeps_times = updated.is_empty() && time_of_all.is_none();
+    let keeps_times = updated.is_empty() && withheld.is_none();
     let mut notes = Vec::new();
     for (index, source) in spec.sources.iter().enumerate() {
         let mut layers = Layers::load(context, source).await?;
         layers.skips_base = staged == Some(Staged::Base(index));
-        let keep_new = |name: &[u8]| {
-            if time_of_all.is_some() || updated.contains(&name_in_container(&source.target, name)) {
-                Choice::CopyWithTime(mtime)
-            } else {
-                Choice::Copy
+        let choose_time = |name: &[u8]| {
+            let name = name_in_container(&source.target, name);
+            match &withheld {
+                Some(times) => Choice::CopyWithTime(times.kept.get(&name).copied().unwrap_or(mtime)),
+                None if updated.contains(&name) => Choice::CopyWithTime(mtime),
+                None => Choice::Copy,
             }
         };
-        let hidden = Box::pin(layers.inject(context, to, if keeps_times { None } else { Some(&keep_new) })).await?;
+        let hidden = Box::pin(layers.inject(context, to, if keeps_times { None } else { Some(&choose_time) })).await?;
         let hidden = hidden.map(|name| Path::new(&source.target).join(name));
         notes.extend(
             hidden.map(|path| format!("{} is left out, like all files that a cache mount hides", path.display())),

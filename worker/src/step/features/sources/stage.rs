@@ -2,8 +2,8 @@
 //!
 //! A worker stages two things. One is the updated sources of a cached parent that has several children. The other is
 //! the base tar of a large source that has deltas (tars of later changes). Staging is only an optimization. If it fails
-//! or does not apply, the step gets the same files written into its own container. A push has no container, and
-//! so depends on the first kind.
+//! or does not apply, the step gets the same files written into its own container. Both kinds have a layer with the
+//! sources of an earlier run, so the coordinator keeps them out of the images that leave the fleet.
 
 use std::collections::BTreeSet;
 
@@ -49,11 +49,10 @@ pub(crate) async fn find_or_make<E: Engine>(context: &Context<E>, task: &Task, f
 
 fn worth_staging(spec: &StepSpec) -> Option<Staged> {
     match spec.features.tracked_sources.as_deref() {
-        _ if spec.features.fresh => return None,
-        Some(tracked) if tracked.update.is_some() => {
-            return (tracked.has_siblings || spec.features.push.is_some()).then_some(Staged::Update);
-        }
-        Some(tracked) if !tracked.overwritten.is_empty() => return None,
+        _ if spec.features.fresh || spec.features.push.is_some() => return None,
+        Some(tracked) if tracked.update.is_some() => return tracked.has_siblings.then_some(Staged::Update),
+        // The times of these steps' files depend on the run.
+        Some(tracked) if !tracked.overwritten.is_empty() || tracked.completes_parent => return None,
         Some(_) | None => {}
     }
     let (index, source) = spec.sources.iter().enumerate().max_by_key(|(_, source)| source.bytes)?;
@@ -187,10 +186,7 @@ async fn make<E: Engine>(
         if !volumes.is_empty() {
             return Err(unprepared("the image declares VOLUMEs, which no snapshot has".to_owned()));
         }
-        let mtime = update::time_of_withheld(spec.features.tracked_sources.as_deref()).await;
-        let choose = |name: &[u8]| {
-            if deleted.contains(name) { Choice::Skip } else { mtime.map_or(Choice::Copy, Choice::CopyWithTime) }
-        };
+        let choose = |name: &[u8]| if deleted.contains(name) { Choice::Skip } else { Choice::Copy };
         Layers::load(context, source).await?.inject(context, to, Some(&choose)).await.map(drop)
     };
     unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, Box::pin(write)).await??;

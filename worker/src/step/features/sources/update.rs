@@ -74,12 +74,6 @@ pub(super) async fn time_after(built_at: u64) -> u64 {
     mtime
 }
 
-/// Returns the modification time for the step's own sources, if the step's parent received only some of the source
-/// files (`only_files`). That time is later than that of any existing file.
-pub(super) async fn time_of_withheld(tracked: Option<&TrackedSources>) -> Option<u64> {
-    if tracked?.completes_parent { Some(time_after(now_ms() / 1000).await) } else { None }
-}
-
 fn empty_files(names: &BTreeSet<Name>) -> io::Result<Vec<u8>> {
     let mut tar = tar::Builder::new(Vec::new());
     for name in names {
