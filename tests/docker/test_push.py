@@ -67,14 +67,16 @@ def test_the_files_of_a_step_get_an_entrypoint_and_nothing_of_the_pipeline(user,
     assert (config["Env"], config["Labels"]) == (["PATH=/usr/bin:/bin", "MODE=live"], {"a.b": "c"})
 
 
-def test_a_cached_parent_is_pushed_with_the_current_sources(user, host):
-    parent = {"name": "a", "run": "true", "sources": [{"path": "app", "target": "/app"}], "cache": {"key": host[-5:]}}
-    for version in ("old", "newer"):
+def test_a_cached_parent_is_built_again_from_changed_sources(user, host):
+    parent = {"name": "a", "run": "cp /app/code /program", "cache": {"key": host[-5:]}}
+    parent["sources"] = [{"path": "app", "target": "/app"}]
+    for version, is_hit in [("old", False), ("newer", False), ("old", True)]:
         user.write("app", {"code": version})
-        push = {"to": f"http://{host}/app:{version}", "login": LOGIN, "command": ["cat", "/app/code"]}
+        push = {"to": f"http://{host}/app:{version}", "login": LOGIN, "command": ["cat", "/app/code", "/program"]}
         ended = user.run(parent, {"from": "a", "push": push})
-        assert elsewhere(user, ended.steps["s"]["outputs"]["values"]["image"]) == version
-    assert "cached" in ended.text
+        assert elsewhere(user, ended.steps["s"]["outputs"]["values"]["image"]) == version * 2
+        assert ended.steps["a"]["cached"] == is_hit
+        assert is_hit or "all its sources count" in user.ok("why", "last", "a")
 
 
 @pytest.mark.short

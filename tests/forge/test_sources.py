@@ -7,6 +7,7 @@ import re
 import shutil
 
 import pytest
+from clones import started
 from fleet import Fleet, pipeline
 from gitea import Repository
 from harness import BUSYBOX, Longshore
@@ -74,9 +75,9 @@ def project(tmp_path):
 def test_p36_a_child_rebuilds_exactly_what_has_changed(project, keys):
     project.children[0] |= keys
     assert project.run() == []
-    project.write({"a.c": "a2\n", "c.c": "c1\n"})
+    project.write({"a.c": "a2\n"})
     assert project.run() == ["build"]
-    assert project.log() == ["cp a.c a.o", "cp c.c c.o", "cat *.o >program", "a2", "b1", "c1"]
+    assert project.log() == ["cp a.c a.o", "cat *.o >program", "a2", "b1"]
 
 
 @pytest.mark.parametrize(
@@ -84,6 +85,9 @@ def test_p36_a_child_rebuilds_exactly_what_has_changed(project, keys):
     [
         ("make", "rm b.c", "/src/b.c was deleted"),
         ("make", "mv b.c d.c", "/src/b.c was deleted"),
+        ("make", "echo c1 >c.c", "/src/c.c is new"),
+        ("make", "mkdir include", "/src/include is new"),
+        ("make", "git init -q", "/src/.git is new"),
         ("make", "ln -sf a.c b.c", "/src/b.c has another type"),
         ("echo patched >>a.c; make", "echo a2 >a.c", "both the cached step and the new sources changed /src/a.c"),
         ("echo made >g.c; make", "echo mine >g.c", "both the cached step and the new sources changed /src/g.c"),
@@ -103,9 +107,11 @@ def test_p36_a_hit_that_could_leave_a_wrong_state_is_a_miss(project, tmp_path, c
 def test_an_update_keeps_the_steps_own_changes_and_owner_and_is_later_than_all_that_it_built(project):
     project.build["run"] = "echo patched >>b.c; make; touch -d @$(($(date +%s) + 9999)) a.o; chown -R 1000:1000 ."
     project.children[0] |= {"user": "1000:1000", "run": "make 2>/dev/null; cat a.o b.c"}
+    long_name = "sub/other/" + "long" * 40
+    project.write({long_name: "1"})
     project.run()
-    project.write({"a.c": "a2\n", "new/other/" + "long" * 40: ""})
-    project.children[0]["run"] += "; touch new/other/x new/other/long*"
+    project.write({"a.c": "a2\n", long_name: "2"})
+    project.children[0]["run"] += "; touch sub/other/x sub/other/long*"
     assert project.run() == ["build"]
     assert project.log()[-3:] == ["a2", "b1", "patched"]
 
@@ -177,6 +183,22 @@ def test_withheld_sources_are_newer_than_stand_ins_and_count_in_a_childs_key(pro
     project.write({"a.c": "a2\n"})
     assert project.run() == ["build"]
     assert project.log()[-2:] == ["a2", "b1"]
+
+
+@pytest.mark.parametrize("direct", ["false", "true"], ids=["supervised", "direct"])
+@pytest.mark.parametrize("locks", [1, 101])
+def test_p36_a_file_that_the_parent_saw_keeps_its_time(project, locks, direct):
+    project.user.env["LONGSHORE_DIRECT"] = direct
+    rules = "installed: $(wildcard locks/*)\n\ttouch $@\n"
+    project.write({"Makefile": MAKEFILE + rules} | {f"locks/[{n}]": "1" for n in range(locks)})
+    files = ["app/Makefile", "app/locks", "app/b.c"]
+    project.build |= {"cache": {"files": files, "only_files": True}, "run": "echo stub >b.c; make installed b.o"}
+    project.children[0]["run"] = "make installed program; cat program"
+    for hits in ([], ["build"]):
+        assert project.run() == hits
+        assert project.log()[0] == "make: 'installed' is up to date."
+        assert project.log()[-2:] == ["a1", "b1"], "a file that the parent has replaced is new"
+        shell("find . -exec touch --date '1 hour' {} +", project.folder)  # the times of a later clone
 
 
 def test_a_hit_does_not_replace_what_an_uncached_ancestor_has_built(project):
@@ -313,5 +335,25 @@ def test_a_push_and_a_submit_store_only_what_has_changed(gitea, tmp_path, direct
                 before = blob_bytes(fleet)
                 assert send({"a.c": text + "\n"}) == ["cp a.c a.o", "cat *.o >program", text, "b"]
                 assert 0 < blob_bytes(fleet) - before < 10_000
+    finally:
+        fleet.stop()
+
+
+INIT_HEADER = "# Steps get every file of the project except these. Longshore does not read .gitignore.\n"
+
+
+def test_a_push_has_the_committed_files_that_only_a_copied_line_hides(gitea, tmp_path):
+    fleet = Fleet(tmp_path)
+    fleet.serve()
+    try:
+        app = Repository(gitea, tmp_path, gitea.user("owner"))
+        app.push({".gitignore": "lib/\n", ".longshoreignore": INIT_HEADER + "node_modules/\nlib/\n"})
+        view = fleet.connect(app)
+        ci = pipeline("push", {"name": "test", "image": BUSYBOX, "run": "find test -type f"})
+        files = {".longshore/ci.yaml": ci, ".gitignore": "/lib/\n", "test/lib/b.test.js": "", "test/lib/secret": ""}
+        files |= {".longshoreignore": INIT_HEADER + "node_modules/\nlib/\nsecret\n", "test/node_modules/m.js": ""}
+        file = started(fleet, view, app.push(files))
+        assert fleet.log(file["run"]) == ["test/lib/b.test.js"]
+        assert file["messages"].startswith(".longshoreignore hides files that Git tracks: test/node_modules/m.js; ")
     finally:
         fleet.stop()

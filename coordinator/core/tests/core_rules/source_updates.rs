@@ -1,14 +1,15 @@
 //! If a cached snapshot was made from different source files, it is either updated or treated as a cache miss (P36).
 
 use longshore_core::Decision;
-use longshore_core::journal::Input;
+use longshore_core::journal::{Entry, Input};
+use longshore_core::view::WaitsFor;
 use longshore_pipeline::{PlannedStep, SnapshotRule, SourceDir};
 use longshore_protocol::capabilities::Capability;
 use longshore_protocol::features::Outputs;
-use longshore_protocol::job::Job;
+use longshore_protocol::job::{Delta, Job};
 use longshore_protocol::{Blob, BlobHash, Outcome};
 
-use crate::harness::{ReadDecision, TestCore, child, claim_of, names, step, with_cache_key};
+use crate::harness::{ReadDecision, TestCore, child, claim_of, engine_failure, names, step, with_cache_key};
 
 fn blob(content: &str) -> Blob {
     (BlobHash::of(content.as_bytes()), 1)
@@ -92,13 +93,108 @@ fn p36_old_records_workers_and_clients_and_kept_snapshots_miss() {
     }
 }
 
-#[test]
-fn p36_a_step_follows_only_one_with_the_same_sources() {
+/// A core in which `build` is running with the sources `old`.
+fn building() -> (TestCore, Job) {
     let mut core = TestCore::new();
-    core.join_newest("a", 4);
-    core.submit_resolved(steps("old"));
+    core.join_newest("a", 8);
+    let job = core.submit_resolved(steps("old")).1.first_job();
+    (core, job)
+}
+
+#[test]
+fn p36_a_step_follows_one_with_the_same_sources_and_waits_for_one_with_others() {
+    let (mut core, first) = building();
     assert!(core.submit_resolved(steps("old")).1.has("followed"));
-    assert_eq!(names(&core.submit_resolved(steps("new")).1), ["build"]);
+    for content in ["second", "third", "fourth"] {
+        let (run, submitted) = core.submit_resolved(steps(content));
+        assert!(submitted.jobs().is_empty() && !submitted.has("followed"));
+        assert_eq!(core.waits_for(run, 0), Some(WaitsFor::EqualStep(first.run)));
+    }
+    let passed = pass_with_survey(&mut core, &first, "survey");
+    assert_eq!(names(&passed), ["test", "test"]);
+    assert_eq!(passed.comparisons.len(), 3);
+    for comparison in passed.comparisons {
+        let answered = core.input(&Input::Compared { comparison: Box::new(comparison), obstacle: None });
+        assert_eq!(names(&answered), ["test"]);
+    }
+}
+
+#[test]
+fn p36_the_waiting_steps_run_side_by_side_after_a_failure() {
+    let (mut core, first) = building();
+    core.submit_resolved(steps("second"));
+    core.submit_resolved(steps("third"));
+    assert_eq!(names(&core.end(&first, Outcome::Failed { exit: 1 })), ["build", "build"]);
+}
+
+#[test]
+fn p36_a_step_that_hangs_holds_up_other_sources_for_ten_minutes() {
+    let (mut core, _) = building();
+    let began = core.now;
+    core.submit_resolved(steps("new"));
+    assert_eq!(names(&core.wake()), ["build"]);
+    assert_eq!((core.now - began) / 60_000, 10);
+}
+
+#[test]
+fn p25_a_step_that_waits_for_a_slot_looks_again_when_its_record_is_made() {
+    let mut core = TestCore::new();
+    core.join_newest("a", 1);
+    let first = core.submit_resolved(steps("old")).1.first_job();
+    let mut dispatched = 0;
+    for content in ["second", "third", "fourth", "fifth"] {
+        let mut steps = steps(content);
+        steps[0].queue_timeout_ms = Some(1 << 30); // such a step does not wait for the first
+        dispatched += core.submit_resolved(steps).1.jobs().len();
+    }
+    assert!(dispatched < 3);
+    assert!(!pass_with_survey(&mut core, &first, "survey").comparisons.is_empty());
+}
+
+/// `steps`, but the image of the child is kept for people.
+fn exported(content: &str) -> Vec<PlannedStep> {
+    let mut steps = steps(content);
+    steps[1].snapshot = SnapshotRule::Always;
+    steps
+}
+
+#[test]
+fn p36_exported_sources_count_in_a_key_of_their_own() {
+    let mut core = filled();
+    for content in ["old", "new"] {
+        let (_, submitted) = core.submit_resolved(exported(content));
+        assert_eq!(names(&submitted), ["build"], "{content}");
+        let child = core.pass_first("a", &submitted);
+        assert_eq!(child.first_job().spec.features.tracked_sources, None);
+        core.pass_first("a", &child);
+    }
+    assert_eq!(names(&core.submit_resolved(exported("old")).1), ["test"]);
+}
+
+#[test]
+fn p36_no_worker_stages_the_base_of_an_exported_source() {
+    for (mut steps, is_fresh) in [(steps("old"), false), (exported("old"), true)] {
+        let mut core = TestCore::new();
+        core.join_newest("a", 1);
+        steps[0].sources[0].deltas = vec![Delta { tar: blob("delta"), manifest: blob("its manifest") }];
+        assert_eq!(core.submit_resolved(steps).1.first_job().spec.features.fresh, is_fresh);
+    }
+}
+
+#[test]
+fn p36_a_run_of_format_12_keeps_its_keys_and_its_update() {
+    let mut core = filled();
+    let (_, asked) = core.submit_resolved(steps("new"));
+    let child = answer(&mut core, &asked, None).first_job();
+    for (entry, _) in &mut core.journal {
+        if let Entry::Submitted { pipeline, .. } = entry {
+            pipeline.steps[1].snapshot = SnapshotRule::Always;
+        }
+    }
+    core.restart();
+    core.end(&child, engine_failure());
+    let retried = core.wake().first_job();
+    assert_eq!(update_of(&retried), Some(blob("survey")));
 }
 
 #[test]
