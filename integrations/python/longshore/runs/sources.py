@@ -5,12 +5,18 @@ excluded files never leave this machine.
 """
 
 import codecs
+import os
 import re
-from collections.abc import Iterator
+import subprocess
+import warnings
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
 IGNORE_FILE = ".longshoreignore"
+INIT_HEADER = b"# Steps get every file of the project except these. Longshore does not read .gitignore."
+"""`longshore init` of 0.4.0 wrote this line above its copy of `.gitignore`."""
+NAMES_MAX = 10
 # `**` has a meaning of its own only as a whole segment of the path.
 TOKEN = re.compile(r"(?<![^/])\*\*(?:/|$)|\[[!^]?+.[^]]*\]|\{[^{}]*\}|\\.|.")
 WILDCARDS = {"**/": "(?:.*/)?", "**": ".+", "*": "[^/]*", "?": "[^/]"}
@@ -39,6 +45,26 @@ def walk(directory: Path, inherited: tuple[Rule, ...] = ()) -> Iterator[Path]:
             yield path
             if is_directory:
                 yield from walk(path, rules)
+
+
+def warn_of_tracked_files(kept: Collection[Path]) -> None:
+    """Names the tracked files that an ignore file of `longshore init` hides. `kept` is what `walk` has yielded."""
+    for file in kept:
+        if file.name == IGNORE_FILE and file.is_file() and INIT_HEADER in file.read_bytes():
+            tracked = (file.parent / name for name in _tracked_names(file.parent))
+            if hidden := [str(path.relative_to(file.parent)) for path in tracked if path not in kept and path.exists()]:
+                names = ", ".join(hidden[:NAMES_MAX]) + (f", … ({len(hidden)} in all)" if hidden[NAMES_MAX:] else "")
+                advice = "if the rows need them, remove their patterns, and otherwise the comment at the top"
+                warnings.warn(f"{file} hides files that Git tracks: {names}; {advice}", stacklevel=2)
+
+
+def _tracked_names(directory: Path) -> list[str]:
+    command = ["git", "-c", "core.fsmonitor=false", "ls-files", "-z", "--recurse-submodules"]
+    try:
+        listed = subprocess.run(command, cwd=directory, capture_output=True, check=False).stdout
+    except FileNotFoundError:
+        return []
+    return os.fsdecode(listed).split("\0")[:-1]
 
 
 def _read_rules(directory: Path) -> Iterator[Rule]:
