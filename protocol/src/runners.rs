@@ -24,6 +24,9 @@ pub struct RunnerPolicy {
     /// The URL of a pull-through cache for the Docker Engines of jobs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub registry_mirror: Option<String>,
+    /// How much each repository on Gitea may keep with `actions/cache`; `10GiB` by default. New in format 13.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cache_size: Option<String>,
 }
 
 /// The sandbox of a job.
@@ -53,6 +56,9 @@ pub struct RunnerLabel {
     /// Directories to keep warm besides the usual ones. Each begins with `/` or `~/`.
     #[serde(default)]
     pub warm: Vec<String>,
+    /// Whether jobs get no warm directories at all. New in format 13.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub cold: bool,
 }
 
 impl RunnerPolicy {

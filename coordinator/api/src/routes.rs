@@ -20,6 +20,7 @@ use longshore_wire::repositories::requests::{
     Approval, RemovedRepository, RepositoryList, RepositoryRequest, RepositoryView, SignInRequest, SignInSet,
     StartRequest, TriggerList,
 };
+use longshore_wire::repositories::runners::ClearedCaches;
 use longshore_wire::repositories::trigger::Trigger;
 use longshore_wire::results::summary::Summaries;
 use longshore_wire::results::{ChangeList, RowList};
@@ -318,6 +319,9 @@ fn of_repositories() -> Vec<Route> {
             .named("setSignIn", "Let people sign in with the Git host of this repository")
             .takes(Content::json::<SignInRequest>())
             .json::<SignInSet>(200, "They can."),
+        Route::new(Method::DELETE, "/v1/repositories/{id}/caches", &[Admin], repositories::clear_caches)
+            .named("clearCaches", "Empty the warm directories and the `actions/cache` entries of a repository's jobs")
+            .json::<ClearedCaches>(200, "Jobs that start from now on get neither."),
         Route::new(Method::GET, "/v1/repositories/{id}/tests", &[Read], reports::of_repository)
             .named("getRepositoryTests", "List the flaky and the slowest tests of a repository's last runs")
             .json::<RepositoryTests>(200, "Up to 30 of each."),

@@ -4,6 +4,7 @@ use longshore_wire::repositories::requests::{
     Approval, RemovedRepository, RepositoryList, RepositoryRequest, RepositoryView, SignInRequest, SignInSet,
     StartRequest, TriggerList,
 };
+use longshore_wire::repositories::runners::ClearedCaches;
 use longshore_wire::repositories::trigger::Trigger;
 use reqwest::Method;
 use serde::Serialize;
@@ -32,6 +33,12 @@ impl Client {
     /// Disconnects a repository.
     pub async fn remove_repository(&self, of: &RepositoryView) -> Result<RemovedRepository, ClientError> {
         read(self.send(Request::new(Method::DELETE, path(of, ""))).await?).await
+    }
+
+    /// Empties the warm directories and the `actions/cache` entries of a repository's jobs.
+    pub async fn clear_caches(&self, of: &RepositoryView) -> Result<ClearedCaches, ClientError> {
+        let cleared = self.send(Request::new(Method::DELETE, path(of, "/caches"))).await;
+        read(cleared.map_err(|error| error.or_too_old("`repo clear-caches`"))?).await
     }
 
     /// Sets the OAuth application with which users sign in through the repository's Git host.

@@ -18,12 +18,17 @@ pub(crate) fn checks(runners: &Node) -> Vec<(Check, &Node)> {
         begins(text, &["/", "http://", "https://"])
     });
     add(runners.get("registry_mirror").into_iter().collect(), |text| begins(text, &["http://", "https://"]));
+    add(runners.get("cache_size").into_iter().collect(), |text| size_bytes(text).map(drop));
     let labels = runners.get("labels").map(Node::entries).unwrap_or_default();
     let values = |key| labels.iter().filter_map(move |label| label.node.get(key));
     add(values("pool").collect(), |text| text.parse::<PoolName>().map(drop).map_err(|error| error.to_string()));
     add(values("memory").collect(), |text| limits::memory(size_bytes(text)?));
     add(values("cpus").collect(), |text| text.parse().map_or(Ok(()), limits::cpus));
     add(values("warm").flat_map(Node::items).collect(), directory);
+    let cold = labels.iter().filter(|label| label.node.get("cold").is_some_and(|cold| cold.text() == "true"));
+    add(cold.filter_map(|label| label.node.get("warm")).flat_map(Node::items).collect(), |text| {
+        Err(format!("a label with `cold: true` cannot keep `{text}` warm; remove `cold` or `warm`"))
+    });
     add(values("network").filter(|network| network.get("allow").is_none()).collect(), |text| {
         if text == "internet" { Ok(()) } else { Err("`network` must be internet or `{allow: [NAME, …]}`".to_owned()) }
     });
@@ -37,6 +42,7 @@ pub(crate) fn add_examples(keys: &mut Json) {
     keys["gitea"]["examples"] = json!(["/usr/local/bin/gitea-runner"]);
     keys["github"]["examples"] = json!(["https://example.org/actions-runner.tar.gz"]);
     keys["registry_mirror"]["examples"] = json!(["https://mirror.example.org"]);
+    keys["cache_size"]["examples"] = json!(["10GiB"]);
     let label = &mut keys["labels"]["additionalProperties"]["properties"];
     label["memory"]["examples"] = json!(["4GiB"]);
     label["network"]["examples"] = json!(["internet", {"allow": ["example.org"]}]);

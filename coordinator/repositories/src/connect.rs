@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use longshore_documents::random;
 use longshore_documents::repositories::{
-    BranchVerdicts, Credentials, DueTriggers, EventOrders, HookState, HookStates, Notes, Overviews,
+    BranchVerdicts, CacheEntries, Credentials, DueTriggers, EventOrders, HookState, HookStates, Notes, Overviews,
     POLL_BESIDE_WEBHOOK_MS, POLL_MS, RemovedRepositories, StoredRepositories, StoredRepository, Tip, Tips,
-    WaitingTriggers, note_changes, save_trigger,
+    WaitingTriggers, WarmGenerations, note_changes, save_trigger,
 };
 use longshore_driver::request::Request;
 use longshore_protocol::process::wall_ms;
@@ -233,9 +233,9 @@ impl Repositories {
         Ok(changes)
     }
 
-    /// Returns the changes that clean up after a removed repository. They delete its warnings for the operator, and the
-    /// stored documents that would never expire. Unsent commit statuses are kept, and are sent if the repository is
-    /// connected again.
+    /// Returns the changes that clean up after a removed repository. They delete its warnings for the operator, its
+    /// cache entries, and the stored documents that would never expire. Unsent commit statuses are kept, and are sent
+    /// if the repository is connected again.
     async fn leftovers(&self, repository: &Repository) -> Result<DocumentChanges, ServiceError> {
         let id = &repository.id;
         let prefix = repository.prefix();
@@ -245,6 +245,10 @@ impl Repositories {
         }
         changes.extend(EventOrders::delete(id));
         changes.extend(BranchVerdicts::delete(id));
+        changes.extend(WarmGenerations::delete(id));
+        for entry in self.service.store.list::<CacheEntries>(&prefix).await? {
+            changes.extend(CacheEntries::delete(&entry.id));
+        }
         let queued = self.service.store.list::<DueTriggers>(&prefix).await?;
         let waiting = self.service.store.list::<WaitingTriggers>(&prefix).await?;
         for trigger in queued.into_iter().chain(waiting) {

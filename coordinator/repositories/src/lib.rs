@@ -7,6 +7,7 @@ mod events;
 pub mod forges;
 pub mod git;
 mod identity;
+mod job_caches;
 mod reruns;
 mod views;
 

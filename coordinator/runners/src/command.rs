@@ -4,6 +4,7 @@ use longshore_repositories::forges::Registration;
 use longshore_supervisor::calls::Start;
 use serde_json::{Value, json};
 
+use crate::cache;
 use crate::fleet::script;
 use crate::profile::Profile;
 
@@ -12,12 +13,14 @@ pub(crate) const TAG: &str = "runner";
 
 const TOOL_CACHE: &str = "/opt/hostedtoolcache";
 
-/// Where jobs in containers have their workspaces, the list of earlier ones, and the script that links those.
-const WORKSPACES: &str = "/opt/longshore/work";
-const EARLIER_WORKSPACES: &str = "/opt/longshore/cache/workspaces";
-const LINK_WORKSPACES: &str = "/opt/longshore/link-workspaces";
+const JOB_STARTED: &str = "/opt/longshore/job-started.sh";
+const SHARE_WORKSPACE: &str = "/opt/longshore/share-workspace";
 
-/// What a job's containers call the sandbox, in which the cache server of Gitea's runner listens.
+/// Where `scripts/engine.cjs` listens, and the image name for which it runs steps in the sandbox itself.
+const ENGINE_SOCKET: &str = "/opt/longshore/engine.sock";
+const SANDBOX_IMAGE: &str = "longshore-sandbox";
+
+/// What a job's containers call the sandbox.
 const SANDBOX_NAME: &str = "runner.internal";
 
 /// Longer than Gitea lets a job run.
@@ -26,32 +29,79 @@ const UNLIMITED: &str = "168h";
 pub(crate) fn of(profile: &Profile, registration: Registration) -> Start {
     let mut variables =
         vec![("RUNNER_TOOL_CACHE", TOOL_CACHE.to_owned()), ("LONGSHORE_REGISTRATION", registration.config.0)];
-    if profile.is_warm {
-        variables.push(("LONGSHORE_ORIGIN", profile.repository.url.trim_end_matches(".git").to_owned()));
-    }
+    let mut arguments = vec![profile.repository.forge.to_string()];
     if !profile.is_github() {
-        variables.push(("LONGSHORE_CONFIG", gitea_config(profile).to_string()));
+        variables.push(("LONGSHORE_CONFIG", config_with_agent(profile).to_string()));
+        variables.push(("LONGSHORE_CONFIG_WITHOUT_AGENT", config_without_agent(profile).to_string()));
+        let address = if profile.label.docker { "0.0.0.0" } else { "127.0.0.1" };
+        arguments.extend([address.to_owned(), cache::JOB_PORT.to_string(), cache::COORDINATOR_PORT.to_string()]);
+        if !profile.label.docker {
+            arguments.extend([ENGINE_SOCKET, SANDBOX_IMAGE].map(str::to_owned));
+        }
+    } else if profile.is_warm {
+        variables.push(("ACTIONS_RUNNER_HOOK_JOB_STARTED", JOB_STARTED.to_owned()));
     }
     Start {
         env: variables.into_iter().map(|(name, value)| (name.to_owned(), value)).collect(),
         tag: Some(TAG.to_owned()),
-        ..script(include_str!("scripts/start.sh"), &[&profile.repository.forge.to_string()])
+        ..script(include_str!("scripts/start.sh"), &arguments.iter().map(String::as_str).collect::<Vec<_>>())
     }
+}
+
+/// The address of the cache service for a job's steps.
+pub(crate) fn cache_url(profile: &Profile) -> String {
+    format!("http://{}:{}/", sandbox_host(profile), cache::JOB_PORT)
+}
+
+fn sandbox_host(profile: &Profile) -> &'static str {
+    if profile.label.docker { SANDBOX_NAME } else { "127.0.0.1" }
+}
+
+/// The configuration of Gitea's runner beside `scripts/agent.cjs`.
+fn config_with_agent(profile: &Profile) -> Value {
+    let mut config = if profile.label.docker {
+        in_container(profile)
+    } else {
+        let mut config = common_config(profile, &format!("docker://{SANDBOX_IMAGE}"));
+        // On a named network, the request that creates a service has the service's name.
+        config["container"] = json!({ "docker_host": format!("unix://{ENGINE_SOCKET}"), "network": "sandbox" });
+        config
+    };
+    config["cache"] = json!({ "enabled": false });
+    config["runner"]["envs"]["ACTIONS_CACHE_URL"] = cache_url(profile).into();
+    config
+}
+
+/// The configuration for an image without Node. The runner's own cache server begins empty, and ends with the job.
+fn config_without_agent(profile: &Profile) -> Value {
+    let mut config = if profile.label.docker {
+        in_container(profile)
+    } else {
+        let mut config = common_config(profile, "host");
+        config["runner"]["hooks"] = json!({ "job_started": JOB_STARTED });
+        config
+    };
+    config["cache"] = json!({ "dir": "/opt/longshore/cache", "host": sandbox_host(profile) });
+    config
 }
 
 /// Gitea's runner serves `services` only for a job in a container. So with Docker, steps run in a container of the
 /// label's image, which mounts the warm directories. The script replaces `@HOME@`.
-fn gitea_config(profile: &Profile) -> Value {
+fn in_container(profile: &Profile) -> Value {
     let label = &profile.label;
-    let (place, cache_host, hook) = if label.docker {
-        (format!("docker://{}", label.image), SANDBOX_NAME, LINK_WORKSPACES)
-    } else {
-        ("host".to_owned(), "127.0.0.1", "/opt/longshore/job-started.sh")
-    };
     let outside_home = label.warm.iter().map(String::as_str).filter(|path| path.starts_with('/'));
-    let usual = ["@HOME@", TOOL_CACHE, WORKSPACES, EARLIER_WORKSPACES, LINK_WORKSPACES];
-    let mounts = usual.into_iter().chain(outside_home).map(|path| format!("--volume '{path}:{path}'"));
-    let options: Vec<_> = mounts.chain([format!("--add-host {SANDBOX_NAME}:host-gateway")]).collect();
+    let shared = ["@HOME@", TOOL_CACHE, SHARE_WORKSPACE].into_iter().chain(outside_home);
+    let mut options: Vec<_> = shared.map(|path| format!("--volume '{path}:{path}'")).collect();
+    options.push("--volume /workspace:/opt/longshore/sandbox/workspace".to_owned());
+    options.push(format!("--add-host {SANDBOX_NAME}:host-gateway"));
+    let mut config = common_config(profile, &format!("docker://{}", label.image));
+    config["runner"]["hooks"] = json!({ "job_started": SHARE_WORKSPACE });
+    config["container"] = json!({ "options": options.join(" "), "valid_volumes": ["**"], "docker_timeout": "2m" });
+    config
+}
+
+/// `place` says where the runner executes steps.
+fn common_config(profile: &Profile, place: &str) -> Value {
     json!({
         "runner": {
             "labels": profile.runs_on.iter().map(|name| format!("{name}:{place}")).collect::<Vec<_>>(),
@@ -62,16 +112,7 @@ fn gitea_config(profile: &Profile) -> Value {
             "post_task_script": "/opt/longshore/job-ended",
             // Gitea loses a job that it assigns after the runner has stopped waiting for the answer.
             "fetch_timeout": "1m",
-            "hooks": { "job_started": hook },
         },
-        "cache": { "dir": "/opt/longshore/cache", "host": cache_host },
         "host": { "workdir_parent": "/opt/longshore/act" },
-        "container": {
-            "options": options.join(" "),
-            "valid_volumes": ["**"],
-            "workdir_parent": WORKSPACES,
-            "bind_workdir": label.docker,
-            "docker_timeout": "2m",
-        },
     })
 }

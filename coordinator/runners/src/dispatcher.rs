@@ -24,6 +24,7 @@ use crate::fleet::{Fleet, backoff};
 use crate::profile::Profile;
 use crate::report::{self, Report};
 use crate::runner::{Record, Runner, Shared, Sighting, Stage};
+use crate::warm;
 
 /// The longest time between two lists of jobs, which is what a lost delivery can cost, and that time while jobs wait.
 const POLL_IDLE: Duration = Duration::from_mins(1);
@@ -61,6 +62,8 @@ pub(crate) struct Dispatcher {
     /// How many requests the last list took.
     requests: u32,
     listed_at: Instant,
+    /// The warm layers of the generations before this one have been deleted.
+    cleared_generation: u64,
 }
 
 struct Running {
@@ -87,6 +90,7 @@ impl Dispatcher {
             callers: Callers::default(),
             requests: 1,
             listed_at: Instant::now(),
+            cleared_generation: 0,
             stored,
         })
     }
@@ -134,10 +138,11 @@ impl Dispatcher {
             // The new job may be that of the first fork.
             takes_forks = forge.about().await?.takes_forks();
         }
+        let generation = self.warm_generation().await?;
         let mut view = RunnersView { takes_forks, ..RunnersView::default() };
         let mut served = Vec::new();
         for (runs_on, queue) in queues {
-            let profile = Profile::of(&policy, &self.stored.repository, takes_forks, &runs_on);
+            let profile = Profile::of(&policy, &self.stored.repository, takes_forks, generation, &runs_on);
             let allowed = turn.as_ref().map_or(usize::MAX, |it| if it.runs_on == runs_on { it.runners_max } else { 0 });
             let stages = self.balance(&runs_on, profile.as_ref().filter(|_| allowed > 0), queue.len().min(allowed));
             let failure = self.failures.get(&runs_on).map(|it| it.reason.as_str());
@@ -174,6 +179,16 @@ impl Dispatcher {
             self.dismiss_available();
         }
         Ok(())
+    }
+
+    /// Reads how often the warm directories were emptied, and deletes the layers from before.
+    async fn warm_generation(&mut self) -> Result<u64> {
+        let generation = warm::generation(&self.shared.fleet, &self.stored.repository).await?;
+        if self.cleared_generation != generation {
+            warm::discard_outdated(&self.shared.fleet, &self.stored.repository, generation).await?;
+            self.cleared_generation = generation;
+        }
+        Ok(generation)
     }
 
     /// Tells each runner which job it has taken, or that its job may have ended.

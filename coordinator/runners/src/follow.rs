@@ -21,7 +21,7 @@ use crate::command::TAG;
 use crate::error::{Result, RunnerError};
 use crate::fleet::{PAUSE, retrying, script};
 use crate::runner::{Record, Records, Runner, Stage};
-use crate::{report, warm};
+use crate::{cache, report, warm};
 
 /// How long a sandbox is kept for an answer of its Git host.
 const OUTAGE_MAX: Duration = Duration::from_mins(10);
@@ -66,6 +66,7 @@ impl Runner {
             let code = *exit_code.as_ref().unwrap_or(&Some(1));
             retrying(Duration::MAX, || async { Ok(fleet.sandboxes.conclude(sandbox, code).await?) }).await?;
         }
+        cache::remove_uploads(fleet, &record.sandbox).await;
         if let Err(error) = retrying(REMOVAL_MAX, || self.unregister(&record)).await {
             tracing::warn!(%error, runner = record.name(), "cannot remove a runner from its Git host");
         }
@@ -81,6 +82,7 @@ impl Runner {
             output = retrying(Duration::MAX, || self.await_program(sandbox)) => output.unwrap_or_else(|it| it.to_string()),
             () = self.retire(sandbox, id) => return Ok(None),
             () = self.watch_job(sandbox, record, id) => String::new(),
+            never = Box::pin(cache::serve(self, sandbox, id)) => match never {},
         };
         *self.stage.lock() = Stage::Ending;
         let Some(job) = retrying(OUTAGE_MAX, || self.result(record, id)).await? else {

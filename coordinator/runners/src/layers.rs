@@ -71,6 +71,13 @@ impl Fleet {
         Ok(self.service.save(changes).await?)
     }
 
+    /// Deletes a layer and its snapshot.
+    pub(crate) async fn discard_layer(&self, layer: &Layer) -> Result<()> {
+        let mut changes = Layers::delete(&layer.key);
+        changes.extend(Sandboxes::keep_until(&layer.files, wall_ms() + LINGER_MS));
+        Ok(self.service.save(changes).await?)
+    }
+
     /// Forgets a layer that no host has any more.
     pub(crate) async fn forget_layer(&self, lost: &Layer) -> Result<()> {
         if self.service.store.get::<Layers>(&lost.key).await?.is_some_and(|now| now.files == lost.files) {

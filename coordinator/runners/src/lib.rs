@@ -14,9 +14,11 @@
 //! | `callers` | finds the label of a job on Gitea that calls a reusable workflow |
 //! | `start`, `follow` | start a runner; wait for its job, and clean up after it |
 //! | `layers`, `program`, `warm` | store snapshots; put the runner program and the warm directories into them |
+//! | `cache` | serves `actions/cache` to a job on Gitea |
 //! | `profile`, `command` | turn a label into a sandbox, and into the command of its runner |
 //! | `runner`, `fleet`, `error` | define what the other modules share |
 
+mod cache;
 mod callers;
 mod command;
 mod dispatcher;

@@ -30,6 +30,10 @@ pub(crate) struct Profile {
     /// Has `docker` only if the repository may use it.
     pub(crate) label: RunnerLabel,
     pub(crate) is_warm: bool,
+    /// How often the repository's warm directories had been emptied. New in format 13: a runner without it has
+    /// directories that are no longer kept.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) generation: Option<u64>,
     /// The operator's address or file of the runner program.
     pub(crate) program: Option<String>,
     registry_mirror: Option<String>,
@@ -41,6 +45,7 @@ impl Profile {
         policy: &RunnerPolicy,
         repository: &Repository,
         takes_forks: bool,
+        generation: u64,
         runs_on: &[String],
     ) -> Option<Self> {
         let settings = repository.runners?;
@@ -50,7 +55,8 @@ impl Profile {
             runs_on: runs_on.to_vec(),
             name: name.clone(),
             label: RunnerLabel { docker: label.docker && (!takes_forks || settings.docker_for_forks), ..label.clone() },
-            is_warm: !takes_forks || settings.warm_for_forks,
+            is_warm: !label.cold && (!takes_forks || settings.warm_for_forks),
+            generation: Some(generation),
             program: if repository.forge == ForgeKind::Github { &policy.github } else { &policy.gitea }.clone(),
             registry_mirror: policy.registry_mirror.clone(),
         })

@@ -32,10 +32,28 @@ const CHECK_EVERY_MS: u64 = 60 * 60 * 1000;
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 const INSTALL: &str = include_str!("scripts/install.sh");
-const GIT: &str = include_str!("scripts/git.sh");
-const JOB_STARTED: &str = include_str!("scripts/job-started.sh");
-const JOB_ENDED: &str = include_str!("scripts/job-ended.sh");
-const LINK_WORKSPACES: &str = include_str!("scripts/link-workspaces.sh");
+
+/// The scripts that are installed beside the program: each file's name, followed by its text.
+const SCRIPTS: &[&str] = &[
+    "job-started.sh",
+    include_str!("scripts/job-started.sh"),
+    "job-ended",
+    include_str!("scripts/job-ended.sh"),
+    "share-workspace",
+    include_str!("scripts/share-workspace.sh"),
+    "agent.cjs",
+    include_str!("scripts/agent.cjs"),
+    "relay.cjs",
+    include_str!("scripts/relay.cjs"),
+    "engine.cjs",
+    include_str!("scripts/engine.cjs"),
+    "command.cjs",
+    include_str!("scripts/command.cjs"),
+];
+
+/// Creates the directories in which the user `$1` runs jobs. A job's own container may have any user.
+const DIRECTORIES: &str = r#"install -d -o "$1" /opt/longshore /opt/hostedtoolcache /var/run/act
+install -d -o "$1" -m 777 /workspace"#;
 
 /// Where the program comes from.
 #[derive(Default)]
@@ -52,18 +70,10 @@ struct Source {
 pub(crate) fn key(profile: &Profile) -> String {
     let Profile { repository, label, program, .. } = profile;
     let [pool, program] = [&label.pool, program].map(|it| it.as_deref().unwrap_or_default());
-    key_of(&[
-        &repository.tenant,
-        &repository.forge_id(),
-        &label.image,
-        pool,
-        program,
-        INSTALL,
-        GIT,
-        JOB_STARTED,
-        JOB_ENDED,
-        LINK_WORKSPACES,
-    ])
+    key_of(
+        &[&[repository.tenant.as_str(), &repository.forge_id(), &label.image, pool, program, INSTALL], SCRIPTS]
+            .concat(),
+    )
 }
 
 /// The label's image with the current program. If that cannot be had, an older program will do.
@@ -101,13 +111,10 @@ async fn install(fleet: &Fleet, profile: &Profile, source: Source, unwanted: &Ca
     let helper = fleet.create(profile.helper(None), unwanted).await?;
     let work = async {
         let owner = fleet.run(&helper, script("id -u", &[])).await?;
-        let directories = r#"install -d -o "$1" /opt/longshore /opt/hostedtoolcache /workspace"#;
-        fleet.run(&helper, as_root(script(directories, &[&owner]))).await?;
+        fleet.run(&helper, as_root(script(DIRECTORIES, &[&owner]))).await?;
         fleet.upload(&helper, source.open().await?).await?;
         let kind = profile.repository.forge.to_string();
-        fleet
-            .run(&helper, script(INSTALL, &[&kind, &source.sha256, GIT, JOB_STARTED, JOB_ENDED, LINK_WORKSPACES]))
-            .await?;
+        fleet.run(&helper, script(INSTALL, &[&[kind.as_str(), &source.sha256], SCRIPTS].concat())).await?;
         Ok(fleet.sandboxes.files_of(&helper).await?)
     };
     let files = fleet.using(&helper, Box::pin(work)).await?;

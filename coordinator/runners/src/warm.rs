@@ -7,18 +7,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream;
+use longshore_documents::repositories::WarmGenerations;
 use longshore_sandboxes::{Following, Output, Sandbox, SandboxError};
 use longshore_supervisor::calls::{Call, Start};
 use longshore_supervisor::wire::Status;
+use longshore_wire::repositories::Repository;
 use tokio::time::timeout;
 use tokio_util::bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::{Result, RunnerError};
 use crate::fleet::{Fleet, as_root, script};
-use crate::layers::{Layer, key_of};
+use crate::layers::{Layer, Layers, key_of};
 use crate::profile::Profile;
 use crate::program;
+
+const SCRIPT: &str = include_str!("scripts/warm.sh");
 
 /// Replaced directories still take space in the layers below, so the layers are merged when there are this many.
 const DEPTH_MAX: u32 = 8;
@@ -32,8 +36,27 @@ pub(crate) async fn layer(fleet: &Fleet, profile: &Profile, base: &Layer) -> Res
     Ok(fleet.layer(&key(profile)).await?.filter(|warm| profile.is_warm && warm.version == base.version))
 }
 
+/// How often the repository's warm directories were emptied.
+pub(crate) async fn generation(fleet: &Fleet, repository: &Repository) -> Result<u64> {
+    Ok(fleet.service.store.get::<WarmGenerations>(&repository.id).await?.unwrap_or_default())
+}
+
+/// Deletes the repository's warm layers from before they were last emptied.
+pub(crate) async fn discard_outdated(fleet: &Fleet, repository: &Repository, generation: u64) -> Result<()> {
+    let current = key_prefix(repository, generation);
+    for layer in fleet.service.store.list::<Layers>(&repository.prefix()).await? {
+        if !layer.key.starts_with(&current) {
+            fleet.discard_layer(&layer).await?;
+        }
+    }
+    Ok(())
+}
+
 /// Takes the warm directories from the sandbox of a job that can be trusted.
 pub(crate) async fn renew(fleet: &Fleet, profile: &Profile, job: &Arc<Sandbox>) -> Result<()> {
+    if profile.generation != Some(generation(fleet, &profile.repository).await?) {
+        return Ok(());
+    }
     fleet.sandboxes.call(&Arc::clone(job).into(), &Call::KillAll).await?;
     let own: Vec<_> = profile.label.warm.iter().map(String::as_str).collect();
     let change = fleet.run(job, as_root(warm_script("survey", &own))).await?;
@@ -101,10 +124,17 @@ async fn next_piece(mut tar: Following) -> std::result::Result<Option<(Bytes, Fo
 }
 
 fn warm_script(verb: &str, arguments: &[&str]) -> Start {
-    script(include_str!("scripts/warm.sh"), &[&[verb], arguments].concat())
+    script(SCRIPT, &[&[verb], arguments].concat())
 }
 
 fn key(profile: &Profile) -> String {
     let added = profile.repository.added_at_ms.to_string();
-    key_of(&[&program::key(profile), &profile.repository.id, &added, &profile.name, &profile.label.warm.join("\n")])
+    let own = profile.label.warm.join("\n");
+    // The script has the usual directories. A layer must not outlive a change of that list.
+    let hash = key_of(&[&program::key(profile), &added, &profile.name, &own, SCRIPT]);
+    key_prefix(&profile.repository, profile.generation.unwrap_or_default()) + &hash
+}
+
+fn key_prefix(repository: &Repository, generation: u64) -> String {
+    format!("{}{generation}/", repository.prefix())
 }

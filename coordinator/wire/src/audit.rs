@@ -45,6 +45,7 @@ pub enum Action {
     SetSignIn,
     Start,
     Approve,
+    ClearCaches,
     /// An action that only a later version knows.
     #[serde(other)]
     Unknown,

@@ -60,6 +60,11 @@ pub(crate) enum RepoCommand {
         #[arg(long, value_name = "ID")]
         client_id: String,
     },
+    /// Empty the warm directories and the `actions/cache` entries of a repository's Actions jobs
+    ClearCaches {
+        /// The repository's URL, or the end of its name, such as OWNER/NAME
+        repository: String,
+    },
     /// Remove a repository and its webhook; its runs stay
     Remove {
         /// The repository's URL, or the end of its name, such as OWNER/NAME

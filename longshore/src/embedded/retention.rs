@@ -130,12 +130,12 @@ impl Cleanup<'_> {
         let references = &mut inventory.references;
         let mut garbage = garbage_of(&runs, &expired, references).await.map_err(|error| self.failed(&error))?;
         if all_read {
-            let added =
-                add_blobs(&mut garbage, references, before, &BTreeSet::new(), (!dry_run).then_some(&blobs)).await;
+            let in_use = Inventory::cached_by_jobs(history, now).await.map_err(|error| self.failed(&error))?;
+            let added = add_blobs(&mut garbage, references, before, &in_use, (!dry_run).then_some(&blobs)).await;
             added.map_err(|error| self.failed(&error))?;
             if blobs.is_disk_low().await {
                 let from = (!dry_run).then_some(&blobs);
-                let added = add_recent_blobs(&mut garbage, references, before, &runs, &BTreeSet::new(), from).await;
+                let added = add_recent_blobs(&mut garbage, references, before, &runs, &in_use, from).await;
                 added.map_err(|error| self.failed(&error))?;
             }
         }

@@ -1,5 +1,5 @@
-//! The routes for repositories. This file lists and shows repositories, [`connect`] adds and removes them, [`events`]
-//! starts and approves events, and [`deliveries`] and [`reruns`] receive webhooks.
+//! The routes for repositories. This file lists and shows repositories and empties their caches, [`connect`] adds and
+//! removes them, [`events`] starts and approves events, and [`deliveries`] and [`reruns`] receive webhooks.
 
 pub(crate) mod connect;
 pub(crate) mod deliveries;
@@ -16,6 +16,7 @@ use longshore_repositories::Repositories;
 use longshore_service::Service;
 use longshore_service::caller::Caller;
 use longshore_wire::repositories::requests::{RepositoryList, RepositoryView};
+use longshore_wire::repositories::runners::ClearedCaches;
 
 pub(crate) async fn list(
     State(repositories): State<Arc<Repositories>>,
@@ -31,4 +32,12 @@ pub(crate) async fn show(
     id: Id,
 ) -> Result<Json<RepositoryView>, ApiError> {
     Ok(Json(repositories.view_of(&caller, service.repository(&caller, &id?.0).await?.repository).await?))
+}
+
+pub(crate) async fn clear_caches(
+    State(repositories): State<Arc<Repositories>>,
+    Extension(caller): Extension<Caller>,
+    id: Id,
+) -> Result<Json<ClearedCaches>, ApiError> {
+    Ok(Json(repositories.clear_caches(&caller, &id?.0).await?))
 }

@@ -4,10 +4,12 @@
 //! * [`trigger`]: one event, from its queue to the runs that it has started;
 //! * [`secret_rule`]: which runs get a secret; [`scope`]: which runs have isolated caches;
 //! * [`status`]: the outbox of commit statuses;
-//! * [`note`]: problems that are shown to the operator; [`jobs`]: the jobs of its runners.
+//! * [`note`]: problems that are shown to the operator;
+//! * [`jobs`]: the jobs of its runners; [`job_caches`]: what those jobs leave to later ones.
 //!
 //! The id of every document that belongs to a repository starts with the repository's id.
 
+mod job_caches;
 mod jobs;
 mod note;
 mod record;
@@ -20,6 +22,7 @@ mod trigger;
 
 use std::path::PathBuf;
 
+pub use self::job_caches::{CacheEntries, CacheEntry, WarmGenerations};
 pub use self::jobs::{RunnersViews, TakenJobs};
 pub use self::note::{NoteKey, Notes, Refusals, note_changes};
 pub use self::record::{

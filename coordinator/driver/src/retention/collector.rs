@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use longshore_core::journal::Millis;
 use longshore_core::view::RunSummary;
+use longshore_documents::repositories::CacheEntries;
 use longshore_protocol::process::wall_ms;
 use longshore_protocol::{RunId, SnapshotId, WorkerId};
 use longshore_storage::store::StoreError;
@@ -130,7 +131,8 @@ impl Collector {
         let inventory = &mut known.runs;
         inventory.begin().await?;
         inventory.references.list(blobs).await?;
-        let in_use = self.own.ask(|reply| Request::BlobsInUse { reply }).await?;
+        let mut in_use = self.own.ask(|reply| Request::BlobsInUse { reply }).await?;
+        in_use.extend(CacheEntries::blobs(store, now).await?);
         let (mut runs, mut all_read) = inventory.of_store(store).await?;
         let pins: BTreeSet<RunId> = store.pinned().await?.into_iter().collect();
         let is_protected = |run: &RunSummary| run.outcome.is_none() || run.detached || pins.contains(&run.run);

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use longshore_core::view::RunSummary;
-use longshore_protocol::RunId;
+use longshore_documents::repositories::CacheEntries;
 use longshore_protocol::transfer::Location;
+use longshore_protocol::{BlobHash, RunId};
 use longshore_storage::history::{History, Owner};
 use longshore_storage::store::runs::{Cursor, RunFilter};
 use longshore_storage::store::sqlite::SqliteStore;
@@ -103,6 +104,18 @@ impl Inventory {
         close(up).await;
         self.forget_others(&runs);
         Ok((runs, all_read))
+    }
+
+    /// The blobs that the jobs of `longshore up` have saved with `actions/cache`. No run refers to them.
+    pub async fn cached_by_jobs(history: &History, now_ms: u64) -> Result<BTreeSet<BlobHash>, StoreError> {
+        let file = history.up_store();
+        if !file.exists() {
+            return Ok(BTreeSet::new());
+        }
+        let store = SqliteStore::open_to_read(&file)?;
+        let blobs = CacheEntries::blobs(&store, now_ms).await;
+        store.close().await;
+        blobs
     }
 
     /// Reads a run that has its own SQLite file.

@@ -1,6 +1,7 @@
 //! The jobs and runners of GitHub Actions and Gitea Actions.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use longshore_protocol::http::percent_encoded;
 use reqwest::Method;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -81,6 +82,13 @@ impl Forge {
         Ok(run.event == "push"
             && run.head_branch.as_ref() == Some(&branch)
             && self.host.confirms_branch(self, run, &branch).await?)
+    }
+
+    /// Whether this key of a workflow's `on` started a run. On Gitea, the run's own `event` does not say: a scheduled
+    /// run shows `push`, and a run of `pull_request_target` shows `pull_request`.
+    pub async fn has_trigger(&self, run: &WorkflowRun, trigger: &str) -> Result<bool, ForgeError> {
+        let path = format!("/actions/runs?event={trigger}&head_sha={}&", percent_encoded(&run.head_sha));
+        Ok(self.list_in::<Page<_>, WorkflowRun>(&path).await?.iter().any(|it| it.id == run.id))
     }
 
     /// Registers a runner for one job of this repository.

@@ -40,6 +40,19 @@ pub struct WorkflowRun {
     pub head_sha: String,
 }
 
+/// The ref for which Gitea has started a run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RunRef {
+    /// The branch with this name.
+    Branch(String),
+    /// The tag with this name.
+    Tag(String),
+    /// The head of the pull request with this number.
+    Pull(u64),
+    /// A bare commit, as for a review or a merge.
+    Commit,
+}
+
 /// A runner for one job. Its credentials cannot register another.
 pub struct Registration {
     /// The Git host's id of the runner.
@@ -92,5 +105,45 @@ impl WorkflowRun {
     /// The name of the workflow's file.
     pub fn file(&self) -> &str {
         self.path.split('@').next().and_then(|path| path.rsplit('/').next()).unwrap_or_default()
+    }
+
+    /// The run's ref on Gitea, where `path` is `FILE@REF`. The names of files, branches and tags may all contain `@`,
+    /// so the other fields decide which kind of ref it is.
+    pub fn gitea_ref(&self) -> RunRef {
+        if let Some(branch) = self.head_branch.as_ref().filter(|branch| !branch.is_empty()) {
+            return RunRef::Branch(branch.clone());
+        }
+        let found = if self.event.starts_with("pull_request") {
+            let number = self.path.rsplit_once("@refs/pull/").and_then(|(_, rest)| rest.strip_suffix("/head"));
+            number.and_then(|number| number.parse().ok()).map(RunRef::Pull)
+        } else {
+            self.path.split_once("@refs/tags/").map(|(_, tag)| RunRef::Tag(tag.to_owned()))
+        };
+        found.unwrap_or(RunRef::Commit)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_name_of_a_file_or_tag_passes_for_another_kind_of_ref() {
+        for (event, branch, path, expected) in [
+            (
+                "push",
+                "a@refs/heads/main",
+                "ci.yaml@refs/heads/a@refs/heads/main",
+                RunRef::Branch("a@refs/heads/main".into()),
+            ),
+            ("push", "", "ci.yaml@refs/tags/a@refs/pull/1/head", RunRef::Tag("a@refs/pull/1/head".into())),
+            ("pull_request", "", "a@refs/tags/v1@refs/pull/1/head.yaml@refs/pull/2/head", RunRef::Pull(2)),
+            ("pull_request_review_approved", "", "a@refs/pull/1/head.yaml@0123abcd", RunRef::Commit),
+        ] {
+            let run = serde_json::json!({
+                "id": 1, "event": event, "display_title": "", "path": path, "head_branch": branch, "head_sha": "",
+            });
+            assert_eq!(serde_json::from_value::<WorkflowRun>(run).unwrap().gitea_ref(), expected, "{path}");
+        }
     }
 }

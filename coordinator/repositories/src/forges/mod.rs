@@ -45,7 +45,7 @@ pub use self::forge::Forge;
 pub(crate) use self::github::{Rerun, RerunTarget};
 pub(crate) use self::hooks::JOB_EVENT;
 pub(crate) use self::hosts::detect_kind;
-pub use self::job::{Job, Registration, RunnerDownload, WorkflowRun};
+pub use self::job::{Job, Registration, RunRef, RunnerDownload, WorkflowRun};
 pub use self::location::About;
 pub(crate) use self::location::Expected;
 pub use self::organisation::repositories_of;

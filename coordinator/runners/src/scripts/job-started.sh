@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The runner programs run this before a job's first step.
+# Runs before a job's first step: under GitHub's runner, and under Gitea's if the image cannot run agent.cjs.
 
 # Fails a job that has `services` but no Docker. Gitea's runner would run it without them, and say nothing. Its only
 # trace of them is that it appends their names to its own no_proxy.
@@ -31,8 +31,8 @@ archive_actions() {
 }
 
 if [ "${GITEA_ACTIONS:-}" ]; then
+    echo "::warning::This job's image lacks Node 16 or newer, so actions/cache keeps nothing for other jobs."
     refuse_services
-    /opt/longshore/link-workspaces
 else
     archive_actions 2>/dev/null || true
 fi

@@ -1,21 +1,18 @@
 # shellcheck shell=bash
-# start KIND: becomes the runner program.
+# start KIND [ARGUMENT...]: becomes the runner program. The arguments are those of agent.cjs.
 cd /opt/longshore/runner || exit
-# This file also records when the job began.
 echo "$HOME" >../home
 registration=$LONGSHORE_REGISTRATION
 config=${LONGSHORE_CONFIG:-}
-unset LONGSHORE_REGISTRATION LONGSHORE_CONFIG
-[ -z "${LONGSHORE_ORIGIN:-}" ] || PATH=/opt/longshore/bin:$PATH
+config_without_agent=${LONGSHORE_CONFIG_WITHOUT_AGENT:-}
+unset LONGSHORE_REGISTRATION LONGSHORE_CONFIG LONGSHORE_CONFIG_WITHOUT_AGENT
 if [ "$1" = github ]; then
     export ACTIONS_RUNNER_INPUT_JITCONFIG=$registration ACTIONS_RUNNER_ACTION_ARCHIVE_CACHE=/opt/longshore/actions
-    [ -z "${LONGSHORE_ORIGIN:-}" ] || export ACTIONS_RUNNER_HOOK_JOB_STARTED=/opt/longshore/job-started.sh
     # run.sh would hide the program's failures.
     exec bin/Runner.Listener run
 fi
-mkdir -p ../cache
-touch ../cache/workspaces
-chmod 666 ../cache/workspaces
+# The agent prints a line when it listens.
+read -r < <(exec node ../agent.cjs "${@:2}") || config=$config_without_agent
 echo "$registration" >.runner
 echo "${config//@HOME@/$HOME}" >config.yaml
 exec ./runner daemon --config config.yaml

@@ -87,6 +87,10 @@ pub enum Kind {
     RunnersView,
     /// The job that a runner has taken.
     TakenJob,
+    /// An archive that a job has saved with `actions/cache`. New in format 13.
+    ActionsCacheEntry,
+    /// How often a repository's warm directories were emptied. New in format 13.
+    WarmGeneration,
     /// The counter that numbers a repository's runs.
     RunNumber,
     /// Whether a pipeline is failing on its repository's default branch.

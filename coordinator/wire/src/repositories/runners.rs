@@ -15,6 +15,15 @@ pub struct RunnerSettings {
     pub warm_for_forks: bool,
 }
 
+/// The response to `DELETE /v1/repositories/{id}/caches`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ClearedCaches {
+    /// How many entries of `actions/cache` were deleted.
+    pub entries: u64,
+    /// The total size of those entries.
+    pub bytes: u64,
+}
+
 /// A job as its Git host describes it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JobSummary {

@@ -65,6 +65,11 @@ pub(super) async fn run(args: RepoArgs, output: Output) -> Result<u8, Failure> {
                 format!("people can sign in with {}, if it sends them back to {}\n", set.forge, set.redirect_uri);
             (text, json::line("sign_in", &set))
         }
+        RepoCommand::ClearCaches { repository } => {
+            let view = find(&client, &repository).await?;
+            let cleared = client.clear_caches(&view).await?;
+            (text::cleared(&view, cleared), json::line("caches_cleared", &cleared))
+        }
         RepoCommand::Remove { repository } => {
             let view = find(&client, &repository).await?;
             for warning in client.remove_repository(&view).await?.warnings {

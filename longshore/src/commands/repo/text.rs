@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use longshore_pipeline::duration_text;
 use longshore_wire::repositories::requests::RepositoryView;
-use longshore_wire::repositories::runners::{QueuedJob, RunnerSettings, RunnersView};
+use longshore_wire::repositories::runners::{ClearedCaches, QueuedJob, RunnerSettings, RunnersView};
 use longshore_wire::repositories::trigger::{Started, Trigger, TriggerState};
 use longshore_wire::repositories::{ForgeKind, PIPELINES_DIR, Repository};
 
@@ -23,6 +23,11 @@ pub(super) fn added(view: &RepositoryView) -> String {
         way(&view.repository),
         view.page
     )
+}
+
+pub(super) fn cleared(view: &RepositoryView, cleared: ClearedCaches) -> String {
+    let archives = counted(cleared.entries, "archive");
+    format!("the warm directories of {} are empty; deleted {archives} of actions/cache\n", view.repository.name)
 }
 
 pub(super) fn list(all: &[RepositoryView]) -> String {

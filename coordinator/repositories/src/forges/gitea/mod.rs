@@ -86,11 +86,7 @@ impl Host for Gitea {
     }
 
     fn confirms_branch<'a>(&'a self, forge: &'a Forge, run: &'a WorkflowRun, _: &'a str) -> Answer<'a, bool> {
-        Box::pin(async move {
-            // A scheduled run shows the event of the push that set up its schedule. Only this filter tells them apart.
-            let path = format!("/actions/runs?event=push&head_sha={}&", percent_encoded(&run.head_sha));
-            Ok(forge.list_in::<Page<_>, WorkflowRun>(&path).await?.iter().any(|it| it.id == run.id))
-        })
+        Box::pin(forge.has_trigger(run, "push"))
     }
 
     fn create_hook<'a>(
