@@ -4,32 +4,17 @@ For each line `ours` or `gitea` it prints that side's seconds, and the MB from t
 """
 
 import contextlib
-import json
 import os
 import random
-import subprocess
 import sys
 import time
 from pathlib import Path
 
 from harness import host_image
-from workflows import CACHE, HOST, IMAGE, App, Files, RunnerFleet, action, add_address, job, start_gitea, workflow
+from workflows import CACHE, HOST, App, Files, RunnerFleet, action, add_address, job, start_gitea, workflow
 
 PACKAGES = CACHE / "bench-packages"
 folder = Path(sys.argv[1])
-
-
-def start_runner(app, fleet):
-    config = {"runner": {"labels": [f"small:docker://{IMAGE}"]}, "container": {"network": "host"}}
-    config |= {"cache": {"dir": str(folder / "cache"), "host": HOST}, "host": {"workdir_parent": str(folder / "act")}}
-    (folder / "config.yaml").write_text(json.dumps(config))
-    program = [CACHE / "bin/gitea-runner", "--config", "config.yaml"]
-    token = app.api("POST", "/actions/runners/registration-token")["token"]
-    how = {"cwd": folder, "env": fleet.env, "stdin": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
-    subprocess.run(
-        [*program, "register", "--no-interactive", "--instance", app.gitea.url, "--token", token], check=True, **how
-    )
-    fleet.processes.append(subprocess.Popen([*program, "daemon"], **how))
 
 
 def measure(app, fleet, index):
@@ -70,7 +55,7 @@ with contextlib.ExitStack() as stack:
     for app in apps.values():
         app.begin()
     fleet.connect(apps["ours"], "--runners", "--warm-for-forks")
-    start_runner(apps["gitea"], fleet)
+    apps["gitea"].start_plain_runner(fleet, folder)
     cold_mb = max(measure(app, fleet, index)[1] for app in apps.values())
     for side in map(str.strip, sys.stdin):
         seconds, megabytes = measure(apps[side], fleet, index)

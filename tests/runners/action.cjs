@@ -13,11 +13,16 @@ const work = {
     git("init", "--quiet");
     git("remote", "add", "origin", `${server}/${repository}`);
     git("config", "http.extraheader", `Authorization: basic ${btoa(`x-access-token:${core.getInput("token")}`)}`);
-    git("-c", "protocol.version=2", "fetch", "--progress", "--no-tags", "--depth=1", "origin", commit);
+    const wanted = name === "history" ? ["origin"] : ["--depth=1", "origin", commit];
+    git("-c", "protocol.version=2", "fetch", "--progress", "--no-tags", ...wanted);
     git("checkout", "--quiet", commit);
   },
   greet: () => `hello ${name}`,
-  restore: () => require("@actions/cache").restoreCache([path], name),
+  // `name` has the key, followed by the restore keys.
+  restore() {
+    const [key, ...restoreKeys] = name.split(" ");
+    return require("@actions/cache").restoreCache([path], key, restoreKeys);
+  },
   save: () => require("@actions/cache").saveCache([path], name),
   upload: () => require("@actions/artifact").create().uploadArtifact(name, [path], "."),
   download: () => require("@actions/artifact").create().downloadArtifact(name, "."),

@@ -123,6 +123,14 @@ def test_a_wrong_label_is_refused(fleet, key):
     assert key in fleet.refused("policy", "set", "-", stdin=policy)
 
 
+@pytest.mark.short
+def test_a_wrong_cache_size_and_a_cold_label_with_warm_directories_are_refused(fleet):
+    policy = "pools: {}\nrunners: {cache_size: lots, labels: {a: {image: i, cold: true, warm: [~/own]}}}"
+    message = fleet.refused("policy", "set", "-", stdin=policy)
+    assert "`lots`" in message
+    assert "cannot keep `~/own` warm" in message
+
+
 def test_an_organisation_is_added_at_once(gitea, fleet, tmp_path):
     owner = gitea.user("owner")
     gitea.api(owner, "POST", "/orgs", {"username": "acme"})
@@ -149,6 +157,7 @@ def test_services_a_container_and_docker_build(fleet, app):
         action("checkout"),
         "curl --fail --retry 9 --retry-connrefused http://web/passwd",
         'docker build --tag made . && docker run --volume "$PWD:/src" made cmp /README /src/README',
+        {"uses": f"docker://{BUSYBOX}", "with": {"args": "grep app README"}},
         'echo "$PWD/README" >path',
         action("save", name="key", path="path"),
     ]

@@ -17,6 +17,7 @@ def github(fleet, tmp_path):
 
 
 def test_jobs_pass_fail_and_start_warm(fleet, github):
+    fleet.set_labels(small={"warm": ["~/.ccache"]})
     view = fleet.add(f"{github.url}/octo", TOKEN, "--all", "--runners", "--warm-for-forks")
 
     def run(script, **how):

@@ -24,6 +24,7 @@ def test_warm_directories_travel(fleet, app):
         fleet.await_rest()
         return fleet.settled(fleet.runs(app.view)[0]["run"])["steps"][0]["attempts"][-1]["worker"]
 
+    fleet.set_labels(small={"warm": ["~/.ccache"]})
     app.passes(workflow(a=job("mkdir -p ~/.ccache; touch ~/.ccache/kept")))
     first = last_worker()
     fleet.ok("drain", first)

@@ -1,30 +1,35 @@
 """What one job leaves to the next, and what it must not."""
 
-import re
+import base64
+import hashlib
+import io
+import json
+import tarfile
 
 import pytest
-from workflows import App, action, job, workflow
+from workflows import App, Files, action, job, notes, workflow
 
-TOOL = "/opt/hostedtoolcache/tool/1.0.0/x64"
-DIRECTORIES = f"""~/.cache/{{pip,uv,pypoetry/cache,pypoetry/artifacts,yarn,go-build}}
-    ~/.cache/{{ccache,sccache,composer,ms-playwright}} ~/.npm/_cacache
-    ~/.yarn/berry/cache ~/.local/share/pnpm/store ~/.cargo/{{registry,git/db}} ~/.ccache ~/.m2/repository
-    ~/.gradle/{{caches/modules-2,wrapper}} ~/go/pkg/mod ~/.nuget/packages {TOOL}
-    /opt/longshore/{{cache,git/whole,actions/a_b}}""".replace("\n", " ")
-LOGINS = "~/.npmrc ~/.m2/.netrc ~/.cargo/credentials.toml ~/.m2/settings.xml ~/.cache/pip/clone/.git/config"
+KEPT = "~/.npm/_cacache/content-v2 ~/own"
+# Their tools trust what they find there by its name or its age.
+NOT_KEPT = """~/.cache/{pip,uv,pypoetry/cache,yarn,go-build,ccache,ms-playwright} ~/.npm/_cacache/index-v5
+    ~/.local/share/pnpm/store ~/.cargo/{registry,git/db} ~/.m2/repository ~/.gradle/caches/modules-2 ~/go/pkg/mod
+    ~/.nuget/packages /opt/hostedtoolcache/node/20.1.0/x64 /opt/longshore/act/*/.git""".replace("\n", " ")
+LOGINS = "~/.npmrc ~/own/.netrc ~/own/.cargo/credentials.toml ~/own/.m2/settings.xml ~/own/clone/.git/config"
 
 
 def writes(name):
     return job(
         action("greet"),
-        f"for it in {DIRECTORIES} /opt/longshore/act/*/.git; do mkdir -p $it; touch $it/{name}; done",
-        f"touch {TOOL}.complete; for it in {LOGINS}; do mkdir -p $(dirname $it); echo login >$it; done",
+        f"for it in {KEPT}; do mkdir -p $it; touch $it/{name}; done",
+        f"for it in {NOT_KEPT}; do mkdir -p $it; touch $it/poison; done",
+        "touch /opt/hostedtoolcache/node/20.1.0/x64.complete",
+        f"for it in {LOGINS}; do mkdir -p $(dirname $it); echo login >$it; done",
     )
 
 
 @pytest.mark.short
 def test_only_a_passed_push_to_the_default_branch_leaves_files_and_never_a_login(gitea, fleet, app, tmp_path):
-    fleet.set_labels(small={"warm": ["~/.cargo", "~/.m2"]})
+    fleet.set_labels(small={"warm": ["~/own"]})
     app.passes(workflow(write=writes("trusted")))
     fleet.await_rest()
 
@@ -41,7 +46,7 @@ def test_only_a_passed_push_to_the_default_branch_leaves_files_and_never_a_login
 
     secret = app.api("POST", "/actions/runners/registration-token")["token"]
     check = job(
-        f"for it in {DIRECTORIES} /opt/longshore/act/*/.git; do ls $it/trusted; touch $it/new; done",
+        f"for it in {KEPT}; do ls $it/trusted; touch $it/new; done",
         f"for it in {LOGINS}; do test ! -e $it; done",
         'test -z "$(sudo find / -xdev -name poison)"',
         "cat /opt/longshore/runner/{.runner,config.yaml} /proc/$PPID/environ",
@@ -49,30 +54,75 @@ def test_only_a_passed_push_to_the_default_branch_leaves_files_and_never_a_login
     assert secret not in app.passes(workflow(check=check))["check"]["log"]
 
     fleet.connect(app, "--runners")
-    app.passes(workflow(cold=job("test ! -e ~/.cache/pip")))
+    app.passes(workflow(cold=job("test ! -e ~/.npm")))
 
 
-def test_the_cache_action_and_git_start_warm(fleet, app):
-    files = {f"file-{n}": str(n) for n in range(50)}
-    first = app.passes(files | workflow(a=job(action("checkout"), action("save", name="key", path="README"))))
+def test_a_commit_that_a_force_push_has_removed_cannot_be_read(fleet, app):
+    checkout = action("checkout", name="history")
+    removed = app.commit({"leak": "a secret"} | workflow(a=job(checkout)))
+    app.passes(None)
     fleet.await_rest()
-    like_fresh = 'git fsck && test "$(git for-each-ref)$(git rev-list --count HEAD)$(wc -l <.git/shallow)" = 11'
-    restore = action("restore", name="key", path="README")
-    second = app.passes(workflow(a=job(action("checkout"), like_fresh, "rm README", restore, "grep app README")))
-    cold, warm = (int(re.search(r"Total (\d+)", jobs["a"]["log"])[1]) for jobs in (first, second))
-    assert warm < 10 < 50 < cold
+    app.git("reset", "--quiet", "--hard", "HEAD^")
+    app.passes(workflow(a=job(checkout, f"if git cat-file -e {removed}; then exit 1; fi")))
 
 
-def test_a_cached_file_may_name_the_workspace(fleet, app):
-    app.passes(workflow(a=job("pwd >where", action("save", name="key", path="where"))))
+def publish(registry, version):
+    """Adds a version of the package `tiny`, as the only one that the registry lists."""
+    manifest = {"name": "tiny", "version": version}
+    archive = registry.folder / f"tiny-{version}.tgz"
+    with tarfile.open(archive, "w:gz") as tar:
+        entry = tarfile.TarInfo("package/package.json")
+        entry.size = len(text := json.dumps(manifest).encode())
+        tar.addfile(entry, io.BytesIO(text))
+    integrity = "sha512-" + base64.b64encode(hashlib.sha512(archive.read_bytes()).digest()).decode()
+    manifest["dist"] = {"tarball": f"{registry.url}/{archive.name}", "integrity": integrity}
+    listing = {"name": "tiny", "dist-tags": {"latest": version}, "versions": {version: manifest}}
+    (registry.folder / "tiny").write_text(json.dumps(listing))
+
+
+def test_npm_downloads_a_package_once_and_still_gets_the_newest_version(fleet, app):
+    with Files(fleet.write("registry", {"empty": ""})) as registry:
+        install = f"npm install --no-audit --no-update-notifier --registry {registry.url} tiny"
+        steps = [install, "echo NOTE $(node -p 'require(\"tiny/package.json\").version')"]
+        for published, expected in [("1.0.0", "1.0.0"), (None, "1.0.0"), ("2.0.0", "2.0.0")]:
+            if published:
+                publish(registry, published)
+            assert notes(app.passes(workflow(a=job(*steps)))["a"]) == [expected]
+            fleet.await_rest()
+    assert [path for path in registry.asked if path.endswith(".tgz")] == ["/tiny-1.0.0.tgz", "/tiny-2.0.0.tgz"]
+
+
+def test_a_read_only_directory_is_restored_by_the_cache_action(fleet, app):
+    fill = "mkdir -p ~/go/pkg/mod/a@v1 && touch ~/go/pkg/mod/a@v1/a.go && chmod -R a-w ~/go/pkg/mod/a@v1"
+    modules = {"name": "go", "path": "~/go/pkg/mod"}
+    app.passes(workflow(a=job(fill, action("save", **modules))))
     fleet.await_rest()
-    app.passes(workflow(a=job(action("restore", name="key", path="where"), "touch file && ls $(cat where)/file")))
+    again = job(action("restore", **modules), "echo NOTE ${{ steps.restore.outputs.result }}")
+    assert notes(app.passes(workflow(a=again))["a"]) == ["go"]
 
 
-def test_a_tool_that_a_job_has_changed_is_not_kept(fleet, app):
-    app.passes(workflow(a=job(f"mkdir -p {TOOL}; touch {TOOL}.complete", f"python -V >{TOOL}/package")))
+def test_one_command_empties_the_directories_even_while_a_job_runs(fleet, app, tmp_path):
+    fleet.set_labels(small={"warm": ["~/own"]})
+    app.passes(workflow(a=job("mkdir ~/own && touch ~/own/old")))
     fleet.await_rest()
-    app.passes(workflow(a=job(f"test ! -e {TOOL}.complete")))
+    with Files(tmp_path) as server:
+        commit = app.push(workflow(a=job("ls ~/own/old && touch ~/own/more", server.gate())))
+        server.await_job()
+        assert "are empty" in fleet.ok("repo", "clear-caches", app.name)
+        server.open_gate()
+        app.ended(commit)
+    fleet.await_rest()
+    app.passes(workflow(a=job("mkdir ~/own && touch ~/own/new")))
+    fleet.await_rest()
+    assert notes(app.passes(workflow(a=job("echo NOTE $(ls ~/own)")))["a"]) == ["new"]
+    assert fleet.get("/v1/audit").text.count("clear_caches") == 1
+
+
+def test_a_cold_label_keeps_nothing(fleet, app):
+    fleet.set_labels(small={"cold": True})
+    for _ in range(2):
+        app.passes(workflow(a=job("test ! -e ~/.npm", "mkdir -p ~/.npm/_cacache/content-v2 && touch $_/file")))
+        fleet.await_rest()
 
 
 def test_concurrent_jobs_keep_each_others_directories_through_a_merge_of_layers(fleet, app):

@@ -3,6 +3,7 @@
 import functools
 import json
 import os
+import re
 import subprocess
 import threading
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
@@ -55,6 +56,23 @@ def action(do, **inputs):
     return {"id": do, "uses": "boss/action@main", "with": {"do": do} | inputs}
 
 
+def saves(key, text="saved", path="cached", **keys):
+    """Steps that save a file with this text."""
+    save = {"uses": "boss/action@main", "with": {"do": "save", "name": key, "path": path}} | keys
+    return [f'echo "{text}" >"{path}"', save]
+
+
+def restores(keys, path="cached", **more):
+    """Steps that restore a file, and note its text or `miss`."""
+    restore = {"uses": "boss/action@main", "with": {"do": "restore", "name": keys, "path": path}} | more
+    return [f'echo miss >"{path}"', restore, f'echo "NOTE $(cat "{path}")"']
+
+
+def notes(ended):
+    """What a job has printed after the word NOTE."""
+    return re.findall(r"^\S+ NOTE (.*?)\r?$", ended["log"], re.MULTILINE)
+
+
 def job(*steps, on="small", **keys):
     return {"runs-on": on, "steps": [it if isinstance(it, dict) else {"run": it} for it in steps]} | keys
 
@@ -67,6 +85,8 @@ class Files(ThreadingHTTPServer):
     """Serves a folder, and records the paths that were asked for."""
 
     def __init__(self, folder):
+        self.folder = folder
+
         class Handler(SimpleHTTPRequestHandler):
             def end_headers(self):
                 self.send_header("Cache-Control", "max-age=31536000, immutable")
@@ -78,6 +98,16 @@ class Files(ThreadingHTTPServer):
         super().__init__((HOST, 0), functools.partial(Handler, directory=folder))
         self.url, self.asked = f"http://{HOST}:{self.server_port}", []
         threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def gate(self):
+        """A step that waits until `open_gate` is called."""
+        return f"until curl --silent --fail {self.url}/gate; do sleep 0.2; done"
+
+    def await_job(self):
+        until("a job is at the gate", lambda: "/gate" in self.asked)
+
+    def open_gate(self):
+        (self.folder / "gate").touch()
 
     def __exit__(self, *_):
         self.shutdown()
@@ -111,15 +141,28 @@ class App(Repository):
             assert it["conclusion"] == "success", it["log"]
         return jobs
 
+    def start_plain_runner(self, fleet, folder):
+        """Gitea's runner alone, in its Docker mode and with its cache server. It ends with the fleet."""
+        config = {"runner": {"labels": [f"small:docker://{IMAGE}"]}, "container": {"network": "host"}}
+        config["cache"] = {"dir": str(folder / "cache"), "host": HOST}
+        config["host"] = {"workdir_parent": str(folder / "act")}
+        (folder / "config.yaml").write_text(json.dumps(config))
+        program = [CACHE / "bin/gitea-runner", "--config", "config.yaml"]
+        token = self.api("POST", "/actions/runners/registration-token")["token"]
+        how = {"cwd": folder, "env": fleet.env, "stdin": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
+        flags = ["--no-interactive", "--instance", self.gitea.url, "--token", token]
+        subprocess.run([*program, "register", *flags], check=True, **how)
+        fleet.processes.append(subprocess.Popen([*program, "daemon"], **how))
+
     def runners(self):
         return self.api("GET", "/actions/runners")["runners"]
 
 
 class RunnerFleet(Fleet):
-    def __init__(self, home):
+    def __init__(self, home, *flags):
         super().__init__(home)
         self.workers, self.relay = {}, Relay(lambda: [self.url])
-        self.leader = Coordinator(self, "--public-url", self.relay.url)
+        self.leader = Coordinator(self, "--public-url", self.relay.url, *flags)
         self.url = self.leader.url
         self.env |= {"LONGSHORE_TOKEN": ADMIN, "LONGSHORE_COORDINATOR": self.url}
         self.set_labels()
