@@ -15,7 +15,7 @@ set -euo pipefail
 cd "$root"
 
 # The commit of each release, as listed in CHANGELOG.md.
-declare -A commits=([0.1.0]=3bd0ff5 [0.2.0]=def7e99 [0.3.0]=1f7f55ad)
+declare -A commits=([0.1.0]=3bd0ff5 [0.2.0]=def7e99 [0.3.0]=1f7f55ad [0.4.0]=d1057758)
 pipeline=$root/longshore/tests/released/pipeline.yaml
 
 # build RELEASE: builds the release, unless it is built already. All releases share a target directory, for the

@@ -8,4 +8,6 @@ pub mod repositories;
 pub mod sandbox_summary;
 pub mod sandboxes;
 pub mod secrets;
+#[cfg(test)]
+mod stored_tests;
 pub mod webhooks;

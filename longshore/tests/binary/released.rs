@@ -186,6 +186,34 @@ fn format_12_has_its_run_numbers_its_split_step_its_chat_and_its_ended_sandbox()
 }
 
 #[test]
+fn format_12_as_released_has_its_unanswered_rows_its_restart_and_its_large_row() {
+    let sandbox = opened("format-12/release");
+    let text = |args: &[&str]| printed(&sandbox, args);
+    let listed = text(&["ls"]);
+    let ids: Vec<_> = listed.lines().skip(1).filter_map(|line| line.split(' ').next()).collect();
+    let [restart, rows, ci] = ids[..] else { panic!("{listed}") };
+    assert_eq!(text(&["replay"]).matches("  same  ").count(), 4, "with the sandbox's run");
+    for id in ids {
+        text(&["pin", id]);
+    }
+    text(&["gc", "--keep", "0s"]);
+
+    let shown = text(&["show", ci]);
+    assert!(shown.starts_with("ci #1 ") && shown.contains("build  ✓ passed"), "{shown}");
+    assert_eq!(text(&["logs", ci, "test"]), "built\n");
+    assert_eq!(std::fs::read_dir(sandbox.state().join("cache")).unwrap().count(), 1, "gc removes unreadable records");
+    assert_eq!(text(&["show", rows]).matches("skipped because of its condition").count(), 2);
+    for (step, reason) in [("input", "is not among the outputs of"), ("value", "uses a value that does not exist")] {
+        let record = text(&["results", rows, step, "--format", "jsonl"]);
+        assert!(record.contains(r#""verdict":"failed""#) && record.contains(reason), "{record}");
+        assert!(text(&["why", rows, step, "--row", "1"]).contains(reason));
+    }
+    assert!(text(&["results", rows, "large", "--format", "jsonl"]).contains(&"0".repeat(1_100_000)));
+    assert!(text(&["why", restart, "test", "--row", "1"]).contains("again, because its files were lost"));
+    assert!(text(&["results", restart, "test", "--format", "jsonl"]).contains(r#""attempts":2"#));
+}
+
+#[test]
 fn a_missing_damaged_or_outdated_index_is_made_again() {
     let sandbox = opened("format-5");
     let listed = printed(&sandbox, &["ls"]);
