@@ -15,6 +15,24 @@ pub struct PlatformBase<'a> {
 }
 
 impl<'a> PlatformBase<'a> {
+    /// Stands for the images that a build may use although their names are not known: those of the `ONBUILD` triggers
+    /// of `image`, or those of the Dockerfile itself if `image` is empty. This base has another content in each run, so
+    /// no run reuses the image that another run has built, or a result that depends on it. Workers up to 0.4.0 take it
+    /// for a missing image of an unused stage.
+    pub const fn unknown_images(image: &'a str) -> Self {
+        Self { image, architecture: "unknown-images" }
+    }
+
+    /// Whether this base stands for [`unknown_images`](Self::unknown_images).
+    pub fn is_unknown(self) -> bool {
+        self == Self::unknown_images(self.image)
+    }
+
+    /// Like [`is_unknown`](Self::is_unknown), for the name of a build's base image.
+    pub fn is_unknown_name(name: &str) -> bool {
+        PlatformBase::parse(name).is_some_and(PlatformBase::is_unknown)
+    }
+
     /// Parses the name of a build's base image. Returns `None` for an ordinary image reference.
     pub fn parse(name: &'a str) -> Option<Self> {
         name.rsplit_once('#').map(|(image, architecture)| Self { image, architecture })

@@ -1,9 +1,13 @@
-//! Expands the variables in a Dockerfile. Platform variables stay unexpanded in an image name until a worker fills in
-//! its own platform.
+//! The variables of a Dockerfile. Platform variables stay unexpanded in an image name until a worker fills in its own
+//! platform.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
+use super::dialects::Expansion;
+use super::expand::{Problem, VALUE_BYTES_MAX, expand};
 use super::instructions::Instruction;
+use super::words::{self, Quoting};
 
 /// The platform variables that `BuildKit` predefines. Build arguments can override them.
 const PLATFORM: [&str; 8] = [
@@ -17,30 +21,87 @@ const PLATFORM: [&str; 8] = [
     "BUILDVARIANT",
 ];
 
-/// The architectures that Docker runs on, under Docker's names for them.
-pub(super) const ARCHITECTURES: [&str; 6] = ["amd64", "arm64", "arm", "ppc64le", "s390x", "riscv64"];
+/// The variables that only newer versions of `BuildKit` predefine.
+const NEWER: [&str; 3] = ["TARGETSTAGE", "TARGETOSVERSION", "BUILDOSVERSION"];
 
-/// The maximum size of a value, which is longer than any image name. Without a limit, each line of a Dockerfile could
-/// double a value.
-const VALUE_BYTES_MAX: usize = 512;
-
-/// The maximum number of variables in a Dockerfile. Further variables are treated as unset.
+/// The maximum number of variables in a Dockerfile. After that, all values are unknown.
 const VARIABLES_MAX: usize = 10_000;
 
-/// The maximum nesting depth of defaults, as in `${A:-${B:-c}}`.
-const DEPTH_MAX: u32 = 8;
+/// How many comparisons the patterns of a Dockerfile may make. A pattern for a version number needs about twenty.
+const COMPARISONS_MAX: usize = 100_000;
 
-/// Values by name.
-pub(super) type Variables = BTreeMap<String, String>;
+/// The values of a build's `args`, by name.
+pub(super) type Args = BTreeMap<String, String>;
 
-/// Returns the platform variables, which are predefined before the Dockerfile's first line.
-pub(super) fn of_platform(args: &Variables) -> Variables {
-    PLATFORM.map(|name| (name.to_owned(), args.get(name).cloned().unwrap_or_else(|| open(name)))).into()
+/// The variables that have been declared so far.
+pub(super) struct Variables {
+    /// A value is `None` if it is unknown.
+    values: BTreeMap<String, Option<String>>,
+    pub(super) rules: Expansion,
+    /// How many more comparisons patterns may make.
+    pub(super) budget: Cell<usize>,
+    /// Whether the platform variables are left for a worker to fill in.
+    is_platform_open: bool,
 }
 
-/// Returns `${NAME}`, the text that stands in for a variable whose value is not known yet.
-fn open(name: &str) -> String {
-    format!("${{{name}}}")
+impl Variables {
+    /// The variables before a Dockerfile's first line. Without an `architecture`, the value of a platform variable is
+    /// the text `${NAME}`.
+    pub(super) fn predefined(args: &Args, architecture: Option<&str>, rules: Expansion) -> Self {
+        let of_platform = PLATFORM.into_iter().map(|name| {
+            let value = match architecture {
+                None => format!("${{{name}}}"),
+                Some(architecture) if name.ends_with("PLATFORM") => format!("linux/{architecture}"),
+                Some(architecture) if name.ends_with("ARCH") => architecture.to_owned(),
+                Some(_) if name.ends_with("OS") => "linux".to_owned(),
+                Some(_) => String::new(),
+            };
+            (name, Some(value))
+        });
+        let all = of_platform.chain(NEWER.map(|name| (name, None)));
+        let values = all.map(|(name, value)| (name.to_owned(), value.map(|it| args.get(name).cloned().unwrap_or(it))));
+        let budget = Cell::new(COMPARISONS_MAX);
+        Self { values: values.collect(), rules, budget, is_platform_open: architecture.is_none() }
+    }
+
+    /// A variable's value, or `None` if it is unset.
+    pub(super) fn get(&self, name: &str) -> Result<Option<&str>, Problem> {
+        match self.values.get(name) {
+            _ if self.values.len() >= VARIABLES_MAX => Err(Problem::Unknown),
+            Some(None) => Err(Problem::Unknown),
+            value => Ok(value.and_then(Option::as_deref)),
+        }
+    }
+
+    /// The name of the platform variable for which `value` stands in.
+    pub(super) fn open_name<'a>(&self, value: &'a str) -> Option<&'a str> {
+        value.strip_prefix("${")?.strip_suffix('}').filter(|name| self.is_platform_open && PLATFORM.contains(name))
+    }
+
+    /// Applies `ARG NAME=default` or `ENV NAME=value`.
+    pub(super) fn declare(&mut self, instruction: &Instruction, args: &Args) {
+        for word in words::quoted(instruction.arguments(), instruction.escape, Quoting::Shell) {
+            let (name, default) = word.split_once('=').map_or((word, None), |(name, default)| (name, Some(default)));
+            let value = match (args.get(name), default) {
+                (Some(given), _) => {
+                    Some(given).filter(|it| it.len() <= VALUE_BYTES_MAX).cloned().ok_or(Problem::Unknown)
+                }
+                _ if is_proxy(name) => Err(Problem::Unknown),
+                (None, Some(default)) => expand(default, instruction.escape, self),
+                (None, None) if self.rules == Expansion::Newest => continue,
+                (None, None) => Ok(String::new()),
+            };
+            let value = if value == Err(Problem::Rejected) { Some(String::new()) } else { value.ok() };
+            if self.values.len() < VARIABLES_MAX {
+                self.values.insert(name.to_owned(), value);
+            }
+        }
+    }
+}
+
+/// Whether a worker may pass this variable to each build, from Docker's proxy settings.
+fn is_proxy(name: &str) -> bool {
+    matches!(name.to_ascii_uppercase().strip_suffix("_PROXY"), Some("HTTP" | "HTTPS" | "FTP" | "NO" | "ALL"))
 }
 
 /// Fills in the platform variables in an image name, using this host's platform.
@@ -58,70 +119,10 @@ pub fn this_architecture() -> &'static str {
     }
 }
 
-pub(super) fn on_platform(image: &str, arch: &str) -> String {
+pub(super) fn on_platform(image: &str, architecture: &str) -> String {
     if !image.contains('$') {
         return image.to_owned();
     }
-    let values = [&format!("linux/{arch}"), "linux", arch, ""];
-    let variables = PLATFORM.into_iter().zip(values.into_iter().cycle());
-    expand(image, &variables.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
-}
-
-/// Applies `ARG NAME=default` or `ENV NAME=value`. Without a value, a variable keeps the one that it has.
-pub(super) fn declare(instruction: &Instruction<'_>, args: &Variables, variables: &mut Variables) {
-    for word in &instruction.words {
-        let (name, default) = word.split_once('=').map_or((*word, None), |(name, default)| (name, Some(default)));
-        let default = || Some(expand(default?.trim_matches(['"', '\'']), variables));
-        if let Some(value) = args.get(name).cloned().or_else(default).filter(|_| variables.len() < VARIABLES_MAX) {
-            variables.insert(name.to_owned(), value);
-        }
-    }
-}
-
-/// Replaces `$NAME`, `${NAME}`, and `${NAME:-word}` with its relatives `-`, `:+`, `+` and `:?`.
-pub(super) fn expand(text: &str, variables: &Variables) -> String {
-    expand_within(text, variables, DEPTH_MAX)
-}
-
-fn expand_within(mut text: &str, variables: &Variables, depth: u32) -> String {
-    let name_in = |text: &str| text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(text.len());
-    let mut expanded = String::new();
-    while let Some((before, rest)) = text.split_once('$').filter(|_| expanded.len() < VALUE_BYTES_MAX) {
-        let (inner, after) = match rest.strip_prefix('{') {
-            Some(rest) => until_closed(rest),
-            None => rest.split_at(name_in(rest)),
-        };
-        let (name, modifier) = inner.split_at(name_in(inner));
-        expanded.extend([before, &value(name, modifier, variables, depth)]);
-        text = after;
-    }
-    expanded.push_str(text);
-    expanded.truncate(expanded.floor_char_boundary(VALUE_BYTES_MAX));
-    expanded
-}
-
-fn value(name: &str, modifier: &str, variables: &Variables, depth: u32) -> String {
-    let inner = |word| depth.checked_sub(1).map(|depth| expand_within(word, variables, depth)).unwrap_or_default();
-    let value = variables.get(name);
-    if value.is_some_and(|value| *value == open(name)) {
-        return format!("${{{name}{}}}", inner(modifier));
-    }
-    // With a colon, an empty value counts as unset.
-    let value = value.filter(|value| !value.is_empty() || !modifier.starts_with(':'));
-    match (modifier.strip_prefix(':').unwrap_or(modifier).split_at_checked(1), value) {
-        (Some(("-", word)), None) | (Some(("+", word)), Some(_)) => inner(word),
-        (_, value) => value.cloned().unwrap_or_default(),
-    }
-}
-
-/// Splits `text` at the `}` that closes an already open brace.
-fn until_closed(text: &str) -> (&str, &str) {
-    let mut open = 1;
-    for (at, brace) in text.match_indices(['{', '}']) {
-        open += if brace == "{" { 1 } else { -1 };
-        if open == 0 {
-            return (&text[..at], &text[at + 1..]);
-        }
-    }
-    (text, "")
+    let variables = Variables::predefined(&Args::new(), Some(architecture), Expansion::Newest);
+    expand(image, '\\', &variables).unwrap_or_else(|_| image.to_owned())
 }

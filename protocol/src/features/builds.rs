@@ -6,6 +6,7 @@ use std::ops::Not;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::dockerfile::PlatformBase;
 use crate::hashes::{BlobHash, ImageHash};
 
 /// An image that the worker builds.
@@ -81,7 +82,9 @@ impl Build {
 
     /// The built image's full name, which depends on what its base images resolve to in `images`.
     pub fn reference_on(&self, tenant: &str, images: &ImageContents) -> String {
-        let bases: Vec<_> = self.bases.iter().map(|name| images.get(name)).collect();
+        let of_triggers = |name: &String| images.get(&PlatformBase::unknown_images(name).to_string()).map(Some);
+        let named = self.bases.iter().map(|name| images.get(name));
+        let bases: Vec<_> = named.chain(self.bases.iter().filter_map(of_triggers)).collect();
         if bases.is_empty() {
             return self.reference(tenant);
         }

@@ -40,7 +40,10 @@ pub(crate) struct BaseImage {
 
 impl<'a, E: Engine> RunImages<'a, E> {
     pub(crate) fn of_job(context: &'a Context<E>, job: &Job) -> Self {
-        Self { context, run: job.run, rules: job.images.clone() }
+        let mut rules = job.images.clone();
+        // A worker of 0.4.0 reports unknown images as missing.
+        rules.unresolved.retain(|name| !PlatformBase::is_unknown_name(name));
+        Self { context, run: job.run, rules }
     }
 
     /// Finds or pulls an image. If the run has pinned the image, this returns only the pinned content.

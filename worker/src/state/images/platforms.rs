@@ -18,6 +18,9 @@ impl<E: Engine> RunImages<'_, E> {
     /// Resolves a base image for a given architecture. The result has no digest if the host's own image of that name
     /// has the right architecture, because the pin of the plain name then covers the base.
     pub(crate) async fn pin_platform_base(&self, base: PlatformBase<'_>) -> Result<PinnedImage, EngineError> {
+        if base.is_unknown() {
+            return Ok(PinnedImage { image: ImageHash::of(self.run.to_string().as_bytes()), digest: None, id: None });
+        }
         let name = base.to_string();
         if let Some(pinned) = self.rules.pinned.get(&name) {
             return Ok(pinned.clone());
@@ -33,7 +36,7 @@ impl<E: Engine> RunImages<'_, E> {
     pub(super) async fn get_platform_base(&self, base: PlatformBase<'_>) -> Result<BaseImage, EngineError> {
         let PinnedImage { image: hash, mut digest, .. } = self.pin_platform_base(base).await?;
         // The host that resolved the base had it under its plain name, but this host might not.
-        if digest.is_none() && !self.has_usable_copy(base).await? {
+        if digest.is_none() && !base.is_unknown() && !self.has_usable_copy(base).await? {
             digest = self.rules.pinned.get(base.image).and_then(|plain| plain.digest.clone());
         }
         Ok(BaseImage { hash, replacement: digest.map(|digest| format!("{}@{digest}", on_this_platform(base.image))) })

@@ -12,6 +12,7 @@ use longshore_protocol::{InfraStage, SnapshotId};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use super::unknown_bases;
 use crate::blobs::PIPE_BYTES;
 use crate::state::context::Context;
 use crate::state::images::RunImages;
@@ -51,6 +52,25 @@ pub(super) async fn find_on_pins<E: Engine>(
 /// Looks for a build's image on the Engine. Pulls the base images if the run's rules demand it, or if the built image
 /// is missing.
 pub(crate) async fn find<E: Engine>(
+    images: &RunImages<'_, E>,
+    tenant: &str,
+    build: &Build,
+) -> Result<Present, EngineError> {
+    let mut present = find_on_named_bases(images, tenant, build).await?;
+    if present.image.is_some() {
+        return Ok(present);
+    }
+    // The coordinator does not share the result of an attempt that reports more bases than its cache key has.
+    let of_triggers = Box::pin(unknown_bases::of_triggers(images, build)).await?;
+    if !of_triggers.is_empty() {
+        present.bases.extend(of_triggers);
+        present.reference = build.reference_on(tenant, &present.bases);
+        present.image = images.context.find_image(&present.reference).await?;
+    }
+    Ok(present)
+}
+
+async fn find_on_named_bases<E: Engine>(
     images: &RunImages<'_, E>,
     tenant: &str,
     build: &Build,
@@ -102,6 +122,11 @@ async fn ensure_one<E: Engine>(context: &Context<E>, task: &mut Task, build: &Bu
     let images = RunImages::of_job(context, &task.job);
     let found = unless_stopped(&mut stop, InfraStage::Prepare, find(&images, &task.job.tenant, build)).await?;
     let Present { reference, bases, mut image } = found.map_err(End::unprepared)?;
+    if image.is_none() && bases.keys().any(|name| PlatformBase::is_unknown_name(name)) {
+        let path = &build.path;
+        task.note(&format!("`{path}` may use images whose names are not known, so no other run's results are reused"))
+            .await;
+    }
     task.other_images.extend(bases);
     task.other_images.keys().try_for_each(|name| check_resolved(&images.rules, name))?;
     context.host_caches.note_use(&HostCache::Image(reference.clone()));
@@ -145,6 +170,18 @@ async fn make<E: Engine>(context: &Context<E>, task: &mut Task, build: &Build, r
 
 /// Builds an image from its packed directory, after building the images that it is based on.
 pub(crate) async fn run<E: Engine>(
+    images: &RunImages<'_, E>,
+    tenant: &str,
+    reference: &str,
+    build: &Build,
+    progress: mpsc::Sender<String>,
+) -> Result<Image, EngineError> {
+    Box::pin(unknown_bases::refresh(images, tenant, build, &progress)).await?;
+    run_once(images, tenant, reference, build, progress).await
+}
+
+/// Like [`run`], but uses whichever copies of unknown bases the Engine has.
+pub(super) async fn run_once<E: Engine>(
     images: &RunImages<'_, E>,
     tenant: &str,
     reference: &str,

@@ -24,6 +24,7 @@ pub(crate) mod sources;
 mod sudo;
 mod summary;
 pub(crate) mod support;
+mod unknown_bases;
 mod values;
 
 use longshore_engine::{CommandSpec, Engine, Provided, StepFile};

@@ -1,32 +1,13 @@
 //! Finds the text of each instruction of a Dockerfile.
 
-use std::collections::BTreeMap;
-
 use longshore_protocol::dockerfile::Dockerfile;
 
 /// Splits a Dockerfile into its instructions. The first piece is the text before the first instruction, and may be
 /// empty.
-///
-/// This reuses the parser behind [`Dockerfile::images`], which skips continuation lines and here-documents. Each line
-/// that could begin an instruction gets the prefix `FROM @<offset>`. The "images" that the parser finds are then the
-/// offsets of the real instructions.
-pub(super) fn split(text: &str) -> Vec<&str> {
-    let mut marked = String::new();
-    let mut offset = 0;
-    for line in text.split_inclusive('\n') {
-        let rest = line.trim_start();
-        if !keyword(rest).is_empty() && rest.trim_end()[keyword(rest).len()..].starts_with([' ', '\t', '\\', '`']) {
-            marked.extend(["FROM @", &(offset + line.len() - rest.len()).to_string(), " "]);
-        }
-        marked.push_str(line);
-        offset += line.len();
-    }
-    let marks = Dockerfile(marked).images(&BTreeMap::new());
-    let starts = marks.iter().filter_map(|mark| mark.strip_prefix('@')?.parse().ok());
-    let cuts: Vec<usize> = [0].into_iter().chain(starts).chain([text.len()]).collect();
-    // A directive such as `# syntax=@9` looks like one of our offset markers. If it yields an invalid offset, leave the
-    // text unsplit. `BuildKit` will refuse that Dockerfile anyway.
-    cuts.windows(2).map(|cut| text.get(cut[0]..cut[1])).collect::<Option<_>>().unwrap_or_else(|| vec![text])
+pub(super) fn split(dockerfile: &Dockerfile) -> Vec<&str> {
+    let text = &dockerfile.0;
+    let cuts: Vec<usize> = [0].into_iter().chain(dockerfile.instruction_starts()).chain([text.len()]).collect();
+    cuts.windows(2).map(|cut| &text[cut[0]..cut[1]]).collect()
 }
 
 pub(super) fn keyword(instruction: &str) -> &str {

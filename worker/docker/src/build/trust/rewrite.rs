@@ -45,7 +45,7 @@ impl Trust {
         let mut stage = Stage::default();
         let mut stage_name = None;
         let mut text = String::new();
-        let pieces = split(&dockerfile.0);
+        let pieces = split(dockerfile);
         let is_global = |piece: &&str| !keyword(piece).eq_ignore_ascii_case("FROM");
         let globals: String = pieces.iter().copied().take_while(is_global).collect();
         for instruction in pieces {
