@@ -4,11 +4,12 @@
 //! 2. [`version`] agrees on a version of the API, and names it in each request;
 //! 3. [`errors`] turns what the client and the Engine say into [`EngineError`]s;
 //! 4. [`boot`] detects a reboot of the Engine's host;
-//! 5. [`mod@local_name`] names the images that have exchanged layers.
+//! 5. [`mod@local_name`] names the images that have exchanged layers, and [`image_list`] lists images.
 
 mod boot;
 mod endpoint;
 pub(crate) mod errors;
+mod image_list;
 mod local_name;
 mod settings;
 mod version;
@@ -34,6 +35,9 @@ pub(crate) use self::endpoint::{Endpoint, Environment};
 pub(crate) use self::local_name::{local_name, ordinary_name};
 pub(crate) use self::settings::{ProxyEnvironment, Settings, config_dir};
 pub(crate) use self::version::Client;
+
+/// The driver name of the containerd store.
+pub(crate) const CONTAINERD_DRIVER: &str = "overlayfs";
 
 /// The timeout for connecting and making one request. It is short because a user is waiting at a prompt.
 const CONNECT: Duration = Duration::from_secs(10);

@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 
 use crate::api::REMOVE_FILES;
 use crate::api::errors::lacks_layer;
-use crate::{DockerEngine, recovery, snapshots};
+use crate::{DockerEngine, recovery};
 
 impl Images for DockerEngine {
     async fn ensure_image(&self, reference: &str) -> Result<Image, EngineError> {
@@ -68,7 +68,7 @@ impl HostCaches for DockerEngine {
     async fn host_caches(&self) -> Result<Vec<HostCache>, EngineError> {
         let api = &self.parts.api;
         let volumes = api.list_volumes(HostCache::CACHE_PREFIX).await?;
-        let images = snapshots::images(api, Build::REPOSITORY).await?;
+        let images = api.list_images(Build::REPOSITORY).await?;
         let volumes = volumes.into_iter().map(|volume| volume.name);
         let names = volumes.chain(images.into_iter().flat_map(|image| image.repo_tags));
         Ok(names.filter_map(|name| HostCache::parse(&name)).collect())

@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use crate::api::{Api, REMOVE_FILES, errors};
 use crate::images::{exchanged, layered, with_unstarted};
-use crate::layers::load_on_present;
+use crate::layers::{Below, load_on_present};
 use crate::parts::Parts;
 
 /// The pause between two syncs while a layer is written. A child step then waits only for what was written last.
@@ -52,14 +52,15 @@ pub(super) async fn create(parts: &Parts, parent: &ImageInspect, draft: &str) ->
     let image_layers = layers.len();
 
     let (layer, tar) = add_layer(&mut layers, None);
+    let id = parent.id.clone().map(ImageId);
     let mut settings = parent.config.clone().unwrap_or_default();
     // A user's image can have the label too. That does no harm as long as no exchanged layer counts as ordinary.
     if exchanged::base_of(Some(&settings)).is_none_or(|base| base.layers > image_layers) {
-        let id = parent.id.clone().map(ImageId);
-        exchanged::mark(&mut settings, &OrdinaryBase { id, layers: image_layers });
+        exchanged::mark(&mut settings, &OrdinaryBase { id: id.clone(), layers: image_layers });
     }
     let config = layered::config(parent, &settings, &layers, &jiff::Timestamp::now().to_string());
-    load_on_present(&parts.api, &parts.next_load, draft, config, image_layers, vec![tar]).await?;
+    let below = Below { layers: image_layers, image: id.as_ref() };
+    load_on_present(&parts.api, &parts.next_load, draft, config, below, vec![tar]).await?;
     Ok(layer)
 }
 

@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use super::{placeholder, trial};
 use crate::api::errors;
 use crate::images::exchanged;
-use crate::layers::load_on_present;
+use crate::layers::{Below, load_on_present};
 use crate::parts::Parts;
 use crate::snapshots::Reach;
 
@@ -51,7 +51,8 @@ async fn restore_as(
     let (layers, tars): (Vec<_>, Vec<_>) =
         restore.missing.iter().map(|origin| placeholder::add_layer(&mut diff_ids, Some(origin))).unzip();
     let config = config(restore, &diff_ids).map_err(|error| errors::refused("layers", 400, error.to_string()))?;
-    load_on_present(&parts.api, &parts.next_load, draft, config, restore.present.len(), tars).await?;
+    let below = Below { layers: restore.present.len(), image: restore.base.id.as_ref() };
+    load_on_present(&parts.api, &parts.next_load, draft, config, below, tars).await?;
 
     let directories = tokio::select! {
         unpacked = unpack(parts, &home, &layers, pieces) => unpacked?,

@@ -9,6 +9,7 @@ mod hash;
 pub(crate) mod layered;
 mod pull;
 mod reference;
+mod repair;
 pub(crate) mod saved;
 mod sync;
 mod unstarted;

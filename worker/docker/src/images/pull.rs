@@ -18,6 +18,7 @@ use longshore_protocol::process::blocking;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::reference::{Reference, is_image_id};
+use super::repair::Repairs;
 use super::verify::{Verification, verify};
 use super::{authorities, credentials, hash, layered};
 use crate::api::{Api, Client, QUESTION, REMOVE_FILES, uses_containerd_store};
@@ -32,15 +33,17 @@ type Pull = Shared<BoxFuture<'static, Result<Image, EngineError>>>;
 
 /// What a pull does if the Engine already has an image with the requested name.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-enum IfPresent {
+pub(super) enum IfPresent {
     Keep,
     Refresh,
+    /// Like `Keep`, for an image that a repair has removed. It does not become this worker's to evict.
+    Repair,
 }
 
 /// Pulls and inspects the images of an Engine. Clones of this value share the pulls that are in progress.
 #[derive(Clone)]
 pub(crate) struct Images {
-    api: Api,
+    pub(super) api: Api,
     /// The directory of Docker's own `config.json`.
     config_dir: Arc<Path>,
     /// The pulls that have not ended, by full reference.
@@ -50,6 +53,7 @@ pub(crate) struct Images {
     pulled: Arc<Mutex<Vec<HostCache>>>,
     /// Limits the pulls that run at once. The wait for it does not count towards a pull's time limit.
     limit: Arc<CallLimit>,
+    pub(super) repairs: Arc<Repairs>,
 }
 
 impl Images {
@@ -62,6 +66,7 @@ impl Images {
             verification: Arc::default(),
             pulled: Arc::default(),
             limit,
+            repairs: Arc::default(),
         }
     }
 
@@ -118,9 +123,15 @@ impl Images {
     }
 
     /// Inspects an image, and waits if it is still being verified. A pull tags its image before the verification.
+    /// A damaged image counts as missing, so that its pull repairs it.
     async fn inspect_verified(&self, reference: &Reference) -> Result<Option<ImageInspect>, EngineError> {
         loop {
             let found = self.api.inspect_image(&reference.to_string()).await?;
+            if let Some(found) = &found
+                && Box::pin(self.awaits_repair(found)).await?
+            {
+                return Ok(None);
+            }
             if found.is_none() || !self.verification.is_on() {
                 return Ok(found);
             }
@@ -153,16 +164,39 @@ impl Images {
     }
 
     async fn pull_and_forget(self, reference: Reference, if_present: IfPresent) -> Result<Image, EngineError> {
-        let answer = self.pull_if_needed(&reference, if_present).await;
+        let answer = self.pull_and_repair(&reference, if_present).await;
         self.pulls().remove(&(reference, if_present));
         answer
     }
 
-    async fn pull_if_needed(&self, reference: &Reference, if_present: IfPresent) -> Result<Image, EngineError> {
+    async fn pull_and_repair(&self, reference: &Reference, if_present: IfPresent) -> Result<Image, EngineError> {
+        let pulled = self.pull_if_needed(reference, if_present).await;
+        let may_be_here = matches!(pulled, Ok(_) | Err(EngineError::Refused { .. }));
+        if !may_be_here || !Box::pin(self.repair(reference)).await? {
+            return pulled;
+        }
+        let image = self.look_up(reference).await?.ok_or_else(|| {
+            let reason = format!(
+                "{reference} lacks the blobs of its layers, because Docker does not pull a layer that is already \
+                 unpacked (moby#49784); remove it, and the images and containers that share its layers"
+            );
+            EngineError::Refused { operation: "pull", status: 500, reason }
+        })?;
+        if pulled.is_err() {
+            self.pulled.lock().push(HostCache::pulled(&reference.to_string(), image.hash));
+        }
+        Ok(image)
+    }
+
+    pub(super) async fn pull_if_needed(
+        &self,
+        reference: &Reference,
+        if_present: IfPresent,
+    ) -> Result<Image, EngineError> {
         let _permit = self.limit.acquire().await;
         // Look for the image again, because an earlier pull may have ended since the caller looked.
         let before = match self.look_up(reference).await? {
-            Some(image) if if_present == IfPresent::Keep => return Ok(image),
+            Some(image) if if_present != IfPresent::Refresh => return Ok(image),
             before => before,
         };
         let scratch = self.verification.needed(&self.api).await?;
@@ -192,7 +226,9 @@ impl Images {
                 return Err(error);
             }
             super::sync::sync_image(&self.api, &image.id.0).await?;
-            self.pulled.lock().push(HostCache::pulled(&reference.to_string(), image.hash));
+            if if_present != IfPresent::Repair {
+                self.pulled.lock().push(HostCache::pulled(&reference.to_string(), image.hash));
+            }
         }
         note.close(&self.api).await;
         Ok(image)

@@ -48,6 +48,21 @@ pub(crate) fn uncompressed(layer: Section) -> Result<LayerReader, EngineError> {
     })
 }
 
+/// Whether a small archive lists layers that it does not have.
+pub(super) fn lacks_layers(archive: &[u8]) -> io::Result<bool> {
+    let mut paths = Vec::new();
+    let mut images: Vec<Listed> = Vec::new();
+    for entry in tar::Archive::new(archive).entries()? {
+        let entry = entry?;
+        let path = entry.path()?.into_owned();
+        if path == Path::new("manifest.json") {
+            images = serde_json::from_reader(entry)?;
+        }
+        paths.push(path);
+    }
+    Ok(images.iter().flat_map(|image| image.layers.iter().flatten()).any(|layer| !paths.contains(layer)))
+}
+
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Listed {

@@ -76,31 +76,7 @@ pub(crate) async fn load_present(api: &Api, image_name: &str, layers: &[Digest])
     answered(answer).await
 }
 
-/// Creates an image from `present` layers that the Engine has, and small `new` layers on top.
-///
-/// The archive names one small tar for all present layers. Neither store opens the tar of a layer that it has, and both
-/// refuse one with a wrong digest. The containerd store needs some blob for each layer, or it hides the configuration.
-pub(crate) async fn load_on_present(
-    api: &Api,
-    next: &NextLoad,
-    image_name: &str,
-    config: Bytes,
-    present: usize,
-    mut new: Vec<Bytes>,
-) -> Result<(), EngineError> {
-    let Request { mut archive, answer } = next.request(api).await;
-    let layers = std::iter::repeat_n(0, present).chain(0..new.len());
-    if new.is_empty() {
-        new.push(Bytes::from_static(&[0; 1024])); // an empty tar
-    }
-    for (index, tar) in new.into_iter().enumerate() {
-        archive.file(&layer_file(index), tar).await;
-    }
-    finish(archive, image_name, config, layers).await;
-    answered(answer).await
-}
-
-async fn answered(answer: AbortOnDropHandle<Result<(), EngineError>>) -> Result<(), EngineError> {
+pub(super) async fn answered(answer: AbortOnDropHandle<Result<(), EngineError>>) -> Result<(), EngineError> {
     answer.await.map_err(|error| errors::refused("load", 500, error.to_string()))?
 }
 

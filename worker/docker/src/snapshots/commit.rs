@@ -8,13 +8,9 @@ use tokio::time::Instant;
 use super::draft::Reach;
 use super::remove::Snapshots;
 use super::{check, config, flatten};
-use crate::api::errors;
+use crate::api::{CONTAINERD_DRIVER, errors};
 use crate::images::exchanged;
 use crate::supervised::Supervisors;
-
-/// The driver name of the containerd store. That store reports only the size of an image's compressed layers, although
-/// it also keeps the unpacked files.
-const COMPRESSING_DRIVER: &str = "overlayfs";
 
 impl Snapshots {
     pub(crate) async fn commit(
@@ -72,7 +68,9 @@ impl Snapshots {
         // Count the whole size of a flattened snapshot, because it shares no layer with its parent.
         let shared = if is_flat { Some(0) } else { parent.size };
         let bytes = size.zip(shared).map(|(size, shared)| u64::try_from(size - shared).unwrap_or(0));
-        let bytes = if inspected.driver.as_deref() == Some(COMPRESSING_DRIVER) { bytes.max(files) } else { bytes };
+        // The containerd store reports only the size of an image's compressed layers, although it also keeps the
+        // unpacked files.
+        let bytes = if inspected.driver.as_deref() == Some(CONTAINERD_DRIVER) { bytes.max(files) } else { bytes };
         Ok(Committed { bytes, note: checked.note, way: SnapshotWay::Ordinary })
     }
 }

@@ -5,7 +5,6 @@ use longshore_engine::EngineError;
 use longshore_protocol::{SnapshotId, WorkerId};
 use uuid::Uuid;
 
-use super::listing;
 use super::remove::Snapshots;
 use crate::api::{errors, local_name};
 use crate::images::sync_image;
@@ -84,7 +83,7 @@ impl Snapshots {
         &self,
         of_worker: impl Fn(&WorkerId) -> bool,
     ) -> Result<Vec<String>, EngineError> {
-        let names = listing::images(&self.api, DRAFTS).await?.into_iter().flat_map(|image| image.repo_tags);
+        let names = self.api.list_images(DRAFTS).await?.into_iter().flat_map(|image| image.repo_tags);
         let of_workers = names.filter(|name| owner(name).is_some_and(|worker| of_worker(&worker)));
         let closed: Vec<_> = of_workers.filter(|name| !self.removed().open_drafts.contains(name)).collect();
         let mut abandoned = Vec::new();

@@ -25,7 +25,7 @@ use parking_lot::Mutex;
 use super::draft::Reach;
 use super::remove::Snapshots;
 use super::sieve::{Entry, Sieve, SieveError};
-use super::{config, listing, time_limit};
+use super::{config, time_limit};
 use crate::api::{Api, QUESTION, errors};
 use crate::containers::{self, layer_of, names_of};
 use crate::images::{exchanged, with_unstarted};
@@ -109,7 +109,7 @@ impl Snapshots {
             }
         }
         self.remove_drafts(|owner| owner == worker).await?;
-        let found = listing::images(&self.api, &repository(worker.as_str())).await?;
+        let found = self.api.list_images(&repository(worker.as_str())).await?;
         for name in found.into_iter().flat_map(|image| image.repo_tags) {
             self.remove_image(&name).await?;
         }

@@ -9,21 +9,13 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bollard::errors::Error as ClientError;
 use bollard::models::{EventMessage, ImageInspect, ImageSummary};
-use bollard::query_parameters::{EventsOptionsBuilder, ListImagesOptionsBuilder};
+use bollard::query_parameters::EventsOptionsBuilder;
 use futures_util::stream::{BoxStream, StreamExt};
 use longshore_engine::{EngineError, SNAPSHOT_CHANGES_MAX, SnapshotChange, SnapshotWatch};
 use longshore_protocol::SnapshotId;
 use tokio::sync::mpsc;
 
 use crate::api::{Api, ordinary_name};
-
-/// The timeout for listing images. It is enough for four thousand images in the containerd store. Other stores answer
-/// in milliseconds.
-const LISTING: Duration = Duration::from_mins(5);
-
-/// How many times a listing is tried. The containerd store answers 404 when an image is removed during a listing: that
-/// happens to half of all listings when 20 images a second are removed.
-const LISTING_TRIES: u32 = 10;
 
 /// The Docker events that change an image's names. A commit that names its image produces a `tag` event.
 const ACTIONS: [&str; 4] = ["tag", "untag", "delete", "load"];
@@ -41,26 +33,12 @@ const WATCH: Duration = Duration::from_hours(1);
 
 type Events = BoxStream<'static, Vec<Result<EventMessage, ClientError>>>;
 
-/// The images with names that match a pattern.
-pub(crate) async fn images(api: &Api, reference: &str) -> Result<Vec<ImageSummary>, EngineError> {
-    let filters = HashMap::from([("reference", vec![reference])]);
-    let options = ListImagesOptionsBuilder::new().filters(&filters).build();
-    let mut tries = 1;
-    loop {
-        let call = api.client().list_images(Some(options.clone()));
-        match api.limited("list images", LISTING, call).await {
-            Err(EngineError::Refused { status: 404, .. }) if tries < LISTING_TRIES => tries += 1,
-            answer => return answer,
-        }
-    }
-}
-
 pub(crate) async fn list(api: &Api) -> Result<Vec<SnapshotId>, EngineError> {
     Ok(Names::of(newest_first(api).await?).0)
 }
 
 async fn newest_first(api: &Api) -> Result<Vec<ImageSummary>, EngineError> {
-    let mut found = images(api, "longshore/*").await?;
+    let mut found = api.list_images("longshore/*").await?;
     found.sort_by_key(|image| std::cmp::Reverse(image.created));
     Ok(found)
 }

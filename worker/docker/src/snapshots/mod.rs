@@ -23,6 +23,6 @@ pub(crate) use self::check::{assess, check_names};
 pub(crate) use self::commit::check_idle;
 pub(crate) use self::draft::Reach;
 pub(crate) use self::flatten::is_needed as needs_flattening;
-pub(crate) use self::listing::{images, list, watch};
+pub(crate) use self::listing::{list, watch};
 pub(crate) use self::placeholders::Prepared;
 pub(crate) use self::remove::Snapshots;

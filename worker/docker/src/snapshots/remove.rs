@@ -13,7 +13,6 @@ use longshore_protocol::SnapshotId;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
-use super::listing;
 use super::placeholders::{Preparation, Preparations};
 use super::time_limit::TimeLimit;
 use crate::api::{Api, errors, local_name};
@@ -141,7 +140,7 @@ impl Snapshots {
             // Find an image that has lost a layer by listing images. That is slower than inspecting it, but does not
             // read the layers.
             Err(error) if errors::lacks_layer(&error) => {
-                Ok(listing::images(&self.api, name).await?.pop().map(|image| image.id))
+                Ok(self.api.list_images(name).await?.pop().map(|image| image.id))
             }
             found => Ok(found?.and_then(|image| image.id)),
         }
@@ -170,7 +169,7 @@ impl Snapshots {
             // Look for abandoned drafts (unfinished snapshots) too. One can appear at any time, because the Engine
             // finishes a commit even if its caller has died.
             let drafts = self.abandoned_drafts(|worker| worker.as_str() == self.api.worker());
-            let (found, drafts) = tokio::try_join!(listing::images(&self.api, REMOVED), Box::pin(drafts))?;
+            let (found, drafts) = tokio::try_join!(self.api.list_images(REMOVED), Box::pin(drafts))?;
             self.removed().names.extend(drafts);
             self.removed().names.extend(found.into_iter().flat_map(|image| image.repo_tags));
         }

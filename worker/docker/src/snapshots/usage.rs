@@ -28,7 +28,7 @@ impl Snapshots {
     /// Lists the snapshots with their times of last use, least recently used first.
     pub(crate) async fn describe(&self) -> Result<Vec<SnapshotInfo>, EngineError> {
         let mut found = Vec::new();
-        for listed in listing::images(&self.api, "longshore/*").await? {
+        for listed in self.api.list_images("longshore/*").await? {
             let image = match self.api.inspect_image(&listed.id).await {
                 // A damaged snapshot gets no timestamps, so that it is evicted first.
                 Err(error) if lacks_layer(&error) => Some(ImageInspect::default()),
