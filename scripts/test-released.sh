@@ -95,7 +95,9 @@ fleet_is_upgraded() {
 
 # older_leader_continues ARGUMENTS...: today's standby migrates the tables, in which the leader then stores its runs.
 older_leader_continues() {
-    local box port
+    local box port listing=(ls --sandboxes)
+    # Version 0.3.0 lists sandboxes among the runs, and calls an ended one cancelled.
+    [ "$release" != 0.3.0 ] || listing=(ls)
     start_fleet "$state" "$old" "$old" "$@"
     port=$(free_port)
     "$new" coordinator --listen "127.0.0.1:$port" --state "$state/coordinator" "$@" >"$state/standby.log" 2>&1 &
@@ -104,7 +106,7 @@ older_leader_continues() {
     fails_as_planned "$old" submit "$pipeline" --watch
     box=$("$old" sandbox create longshore-test/sandbox:latest --network none)
     "$old" sandbox rm "$box"
-    await 60 "the sandbox's end" prints 'sandbox .*cancelled' "$old" ls
+    await 60 "the sandbox's end" prints 'sandbox .*(cancelled|closed)' "$old" "${listing[@]}"
     stop_fleet
 
     start_fleet "$state" "$new" "$new" "$@"

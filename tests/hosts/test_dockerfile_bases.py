@@ -33,7 +33,8 @@ def run(user, dockerfile, **keys):
 
 
 def test_a_name_with_a_pattern_is_watched(user, registry, host):
-    dockerfile = f"ARG VERSION=latest.3\nFROM {registry.host}/app:${{VERSION%.*}}\n"
+    dockerfile = f"ARG NAME=app.3\nFROM {registry.host}/${{NAME%.*}}\n"
+    registry.push("app.3", "unused")
     host.docker("pull", registry.push("app", "one"))
     assert run(user, dockerfile, pull="always") == ("one", False)
     assert run(user, dockerfile, pull="always") == ("one", True)
