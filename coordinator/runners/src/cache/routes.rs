@@ -138,16 +138,17 @@ async fn upload_v2(
     Query(operation): Query<BlobOperation>,
     request: Request,
 ) -> Answer<StatusCode> {
+    let bytes_max = job.entries().await?.bytes_max().await?;
     let part = match (operation.comp.as_deref(), &operation.blockid) {
         (None, _) => Part::At(0),
         (Some("block"), Some(block)) => Part::Block(block.as_bytes()),
         (Some("blocklist"), _) => {
             let list = Bytes::from_request(request, &()).await.map_err(CacheError::refused)?;
-            return job.uploads.set_order(id, &block_ids(&list)?).await.map(|()| StatusCode::CREATED);
+            return job.uploads.set_order(id, &block_ids(&list)?, bytes_max).await.map(|()| StatusCode::CREATED);
         }
         (Some(_), _) => return Err(CacheError::refused("`comp` must be `block` with a `blockid`, or `blocklist`")),
     };
-    job.uploads.add(id, part, request.into_body(), job.entries().await?.bytes_max().await?).await?;
+    job.uploads.add(id, part, request.into_body(), bytes_max).await?;
     Ok(StatusCode::CREATED)
 }
 
@@ -164,7 +165,8 @@ async fn finish_v2(State(job): Job, body: Bytes) -> Answer {
 
 /// The step waits for this answer, so the entry is stored before the Git host has the job's result.
 async fn finish(job: &Session, id: u64, declared_bytes: Option<u64>) -> Answer<()> {
-    job.entries().await?.save(job.uploads.archive(id, declared_bytes).await?).await?;
+    let entries = job.entries().await?;
+    entries.save(job.uploads.archive(id, declared_bytes, entries.bytes_max().await?).await?).await?;
     job.uploads.discard(id).await;
     Ok(())
 }

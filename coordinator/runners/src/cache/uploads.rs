@@ -66,11 +66,13 @@ pub(super) struct Uploads {
     blobs: Blobs,
     /// How much the job has uploaded, finished or not.
     received_bytes: AtomicU64,
+    /// How much has been joined into archives. Each try to finish an upload stores a copy of its own.
+    joined_bytes: AtomicU64,
 }
 
 impl Uploads {
     pub(super) fn new(directory: PathBuf, blobs: Blobs) -> Self {
-        Self { directory, blobs, received_bytes: AtomicU64::new(0) }
+        Self { directory, blobs, received_bytes: AtomicU64::new(0), joined_bytes: AtomicU64::new(0) }
     }
 
     /// Begins an upload, in place of an unfinished one with the same name. `bytes_max` limits all uploads of the job.
@@ -105,16 +107,23 @@ impl Uploads {
     }
 
     /// Says which blocks make up the archive.
-    pub(super) async fn set_order(&self, id: u64, blocks: &[Vec<u8>]) -> Result<(), CacheError> {
+    pub(super) async fn set_order(&self, id: u64, blocks: &[Vec<u8>], bytes_max: u64) -> Result<(), CacheError> {
         let names: Vec<_> = blocks.iter().map(|block| Part::Block(block).file_name()).collect();
         if names.iter().collect::<BTreeSet<_>>().len() < names.len() {
             return Err(CacheError::refused("the list has a block twice"));
         }
-        fs::write(self.path(id).join("order"), names.join("\n")).await.map_err(not_begun)
+        let order = names.join("\n");
+        self.count(order.len() as u64, bytes_max).await?;
+        fs::write(self.path(id).join("order"), order).await.map_err(not_begun)
     }
 
     /// Joins the parts, which must have the size that the client declares.
-    pub(super) async fn archive(&self, id: u64, declared_bytes: Option<u64>) -> Result<Archive, CacheError> {
+    pub(super) async fn archive(
+        &self,
+        id: u64,
+        declared_bytes: Option<u64>,
+        bytes_max: u64,
+    ) -> Result<Archive, CacheError> {
         let directory = self.path(id);
         let name = fs::read(directory.join("name")).await.map_err(not_begun)?;
         let name = serde_json::from_slice(&name).map_err(io::Error::from)?;
@@ -131,6 +140,9 @@ impl Uploads {
         }
         if declared_bytes.is_some_and(|declared| declared != bytes) {
             return Err(incomplete());
+        }
+        if self.joined_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > bytes_max {
+            return Err(over_limit(bytes_max));
         }
         let opened = stream::iter(files).then(File::open);
         let pieces = opened.map_ok(|file| ReaderStream::with_capacity(file, PIECE_BYTES)).try_flatten().boxed();
@@ -215,12 +227,12 @@ mod tests {
         let (uploads, id) = begun(directory.path()).await;
         uploads.add(id, Part::At(10), "end".into(), LIMIT).await.unwrap();
         uploads.add(id, Part::At(0), "012".into(), LIMIT).await.unwrap();
-        assert!(uploads.archive(id, None).await.is_err());
+        assert!(uploads.archive(id, None, LIMIT).await.is_err());
 
         let restarted = Uploads::new(uploads.directory.clone(), uploads.blobs.clone());
         restarted.add(id, Part::At(3), "3456789".into(), LIMIT).await.unwrap();
-        assert!(restarted.archive(id, Some(14)).await.is_err());
-        assert_eq!(text_of(restarted.archive(id, Some(13)).await.unwrap()).await, "0123456789end");
+        assert!(restarted.archive(id, Some(14), LIMIT).await.is_err());
+        assert_eq!(text_of(restarted.archive(id, Some(13), LIMIT).await.unwrap()).await, "0123456789end");
     }
 
     #[tokio::test]
@@ -230,10 +242,10 @@ mod tests {
         for block in ["../a", "b", "unlisted"] {
             uploads.add(id, Part::Block(block.as_bytes()), block.into(), LIMIT).await.unwrap();
         }
-        assert!(uploads.archive(id, None).await.is_err());
-        assert!(uploads.set_order(id, &[b"b".into(), b"b".into()]).await.is_err());
-        uploads.set_order(id, &[b"b".into(), b"../a".into()]).await.unwrap();
-        assert_eq!(text_of(uploads.archive(id, None).await.unwrap()).await, "b../a");
+        assert!(uploads.archive(id, None, LIMIT).await.is_err());
+        assert!(uploads.set_order(id, &[b"b".into(), b"b".into()], LIMIT).await.is_err());
+        uploads.set_order(id, &[b"b".into(), b"../a".into()], LIMIT).await.unwrap();
+        assert_eq!(text_of(uploads.archive(id, None, LIMIT).await.unwrap()).await, "b../a");
     }
 
     #[tokio::test]
@@ -241,6 +253,19 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let (uploads, id) = begun(directory.path()).await;
         let error = uploads.add(id, Part::At(0), vec![0; 1 << 20].into(), LIMIT).await.unwrap_err();
+        assert!(error.to_string().contains("cache_size"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn lists_of_blocks_and_repeated_finishes_count_too() {
+        let directory = tempfile::tempdir().unwrap();
+        let (uploads, id) = begun(directory.path()).await;
+        uploads.add(id, Part::At(0), vec![0; 600_000].into(), LIMIT).await.unwrap();
+        assert!(uploads.archive(id, None, LIMIT).await.is_ok());
+        assert!(uploads.archive(id, None, LIMIT).await.is_err());
+
+        let blocks: Vec<_> = (0..10_000_u32).map(|n| n.to_le_bytes().to_vec()).collect();
+        let error = uploads.set_order(id, &blocks, LIMIT).await.unwrap_err();
         assert!(error.to_string().contains("cache_size"), "{error}");
     }
 }
