@@ -104,8 +104,8 @@ impl Core {
             && other.is_surveyed(attempt.step)
             && run.required_sources(index) != other.required_sources(attempt.step)
             && planned.snapshot != SnapshotRule::Always;
-        // The wait would count towards a `queue_timeout`, and so could fail the step.
-        if !may_be_updated || planned.queue_timeout_ms.is_some() {
+        // The wait would count towards these timeouts, and so could fail the run.
+        if !may_be_updated || planned.queue_timeout_ms.is_some() || run.pipeline.timeout_ms.is_some() {
             return false;
         }
         let deferral = *self.deferrals.entry((id, index)).or_insert(Deferral { attempt, until: now + DEFERRAL_MAX_MS });

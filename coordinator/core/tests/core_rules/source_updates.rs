@@ -3,13 +3,15 @@
 use longshore_core::Decision;
 use longshore_core::journal::{Entry, Input};
 use longshore_core::view::WaitsFor;
-use longshore_pipeline::{PlannedStep, SnapshotRule, SourceDir};
+use longshore_pipeline::{Pipeline, PlannedStep, SnapshotRule, SourceDir};
 use longshore_protocol::capabilities::Capability;
 use longshore_protocol::features::Outputs;
 use longshore_protocol::job::{Delta, Job};
-use longshore_protocol::{Blob, BlobHash, Outcome};
+use longshore_protocol::{Blob, BlobHash, Outcome, RunId};
 
-use crate::harness::{ReadDecision, TestCore, child, claim_of, engine_failure, names, step, with_cache_key};
+use crate::harness::{
+    ReadDecision, TestCore, child, claim_of, engine_failure, image, names, pipeline, step, with_cache_key,
+};
 
 fn blob(content: &str) -> Blob {
     (BlobHash::of(content.as_bytes()), 1)
@@ -134,6 +136,14 @@ fn p36_a_step_that_hangs_holds_up_other_sources_for_ten_minutes() {
     core.submit_resolved(steps("new"));
     assert_eq!(names(&core.wake()), ["build"]);
     assert_eq!((core.now - began) / 60_000, 10);
+}
+
+#[test]
+fn p36_a_run_with_a_timeout_does_not_wait_for_other_sources() {
+    let (mut core, _) = building();
+    let run = RunId::new();
+    core.submit_pipeline(run, "t", Pipeline { timeout_ms: Some(600_000), ..pipeline(steps("new")) });
+    assert_eq!(names(&core.resolve("a", run, Some(image()))), ["build"]);
 }
 
 #[test]
