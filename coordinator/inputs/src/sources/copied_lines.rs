@@ -16,10 +16,10 @@ use super::work_tree::{self, GitFiles};
 /// The line with which `init` began the file.
 const HEADER: &str = "# Steps get every file of the project except these. Longshore does not read .gitignore.";
 
-/// Makes `git log` print a zero byte for each commit, newest first, and then the lines that the commit changed. The
-/// other options override a user's settings.
+/// Makes `git log` print a zero byte for each commit, newest first, its refs, and the lines that it changed. The other
+/// options override a user's settings.
 const CHANGED_LINES: [&str; 9] = [
-    "--format=%x00",
+    "--format=%x00%D",
     "--patch",
     "--unified=0",
     "--root",
@@ -65,10 +65,17 @@ enum Tracked {
 }
 
 struct History {
-    /// The lines of the ignore file in the commit that added the header.
-    first: HashSet<String>,
+    /// The lines of the ignore file in the commit that added the header. `None` if that commit cannot be read.
+    first: Option<HashSet<String>>,
     /// Every line that `.gitignore` has had.
     of_gitignore: HashSet<String>,
+}
+
+/// What one commit did to a file.
+struct Change {
+    added: HashSet<String>,
+    /// Whether the commit is the oldest of a shallow clone, which seems to add every line.
+    is_cut_off: bool,
 }
 
 impl<'d> InitFile<'d> {
@@ -97,6 +104,7 @@ impl<'d> InitFile<'d> {
 
     pub(super) fn author_of(&self, line: &str) -> Author {
         let History { first, of_gitignore } = self.history.get_or_init(|| self.read_history());
+        let Some(first) = first else { return Author::Unknown };
         match (first.contains(trimmed(line)), of_gitignore.contains(trimmed(line))) {
             (true, true) => Author::Init,
             (false, false) => Author::Person,
@@ -111,15 +119,19 @@ impl<'d> InitFile<'d> {
     }
 
     fn read_history(&self) -> History {
-        let first = self.added_lines(IGNORE_FILE).into_iter().find(|added| added.contains(HEADER));
+        let first = match self.changes(IGNORE_FILE).into_iter().find(|change| change.added.contains(HEADER)) {
+            Some(change) => (!change.is_cut_off).then_some(change.added),
+            // Only on the user's own machine can the file be newer than every commit.
+            None => matches!(self.base.origin, Origin::Own).then(|| lines_of(&self.text)),
+        };
         let gitignore = self.base.read_patterns(&self.dir.join(".gitignore")).unwrap_or_default();
         let mut of_gitignore = lines_of(&decode_lines(gitignore).unwrap_or_default());
-        of_gitignore.extend(self.added_lines(".gitignore").into_iter().flatten());
-        History { first: first.unwrap_or_else(|| lines_of(&self.text)), of_gitignore }
+        of_gitignore.extend(self.changes(".gitignore").into_iter().flat_map(|change| change.added));
+        History { first, of_gitignore }
     }
 
-    /// The lines that each commit added to a file of the directory, newest commit first.
-    fn added_lines(&self, name: &str) -> Vec<HashSet<String>> {
+    /// The changes to a file of the directory, newest first.
+    fn changes(&self, name: &str) -> Vec<Change> {
         let file = self.dir.join(name);
         let log = match &self.base.origin {
             Origin::Own => work_tree::log(&CHANGED_LINES, &file),
@@ -128,10 +140,11 @@ impl<'d> InitFile<'d> {
             }
             Origin::Checkout(None) | Origin::Upload => None,
         };
-        let added = |patch: &str| {
-            patch.lines().filter_map(|line| line.strip_prefix('+')).map(|line| trimmed(line).to_owned()).collect()
+        let change = |commit: &str| Change {
+            added: commit.lines().filter_map(|line| line.strip_prefix('+')).map(|it| trimmed(it).to_owned()).collect(),
+            is_cut_off: commit.starts_with("grafted"),
         };
-        String::from_utf8_lossy(&log.unwrap_or_default()).split('\0').map(added).collect()
+        String::from_utf8_lossy(&log.unwrap_or_default()).split('\0').map(change).collect()
     }
 }
 

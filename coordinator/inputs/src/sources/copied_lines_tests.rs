@@ -53,16 +53,17 @@ fn a_line_of_unknown_origin_keeps_hiding_and_its_files_are_named() {
 #[test]
 fn a_shallow_clone_and_an_archive_cannot_tell() {
     let origin = narrowed();
+    origin.shell("put key; commit; echo key | tee -a .gitignore >>.longshoreignore; commit");
     let (files, warning) =
         packed(&Project::after(&format!("git clone -q --depth 1 file://{} .", origin.path().display())));
     assert_eq!(files, set("test"));
-    assert!(warning.contains("tracks: test/lib/b; "), "{warning}");
+    assert!(warning.contains("tracks: key, test/lib/b; "), "{warning}");
 
     origin.shell("git archive --output .git/tar HEAD");
     let tar = std::fs::File::open(origin.path().join(".git/tar")).unwrap();
     let archive = Archive::unpack(tar, "", &origin.path().join(".git"), 1 << 20).unwrap();
     let warning: String = archive.pack(&mut pipeline(SOURCES)).unwrap().warnings().collect();
-    assert!(warning.starts_with(".longshoreignore hides files that Git might track: test/lib; "), "{warning}");
+    assert!(warning.starts_with(".longshoreignore hides files that Git might track: key, test/lib; "), "{warning}");
 }
 
 #[test]
