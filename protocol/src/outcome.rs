@@ -43,7 +43,7 @@ pub enum Outcome {
     },
     /// The step never started, because another step did not pass, or its `when` is false.
     Skipped {
-        /// The name of the step that did not pass, or [`Outcome::CONDITION`].
+        /// The name of the step that did not pass, [`Outcome::CONDITION`] or [`Outcome::EMPTY_PART`].
         because: String,
     },
     /// The infrastructure failed, not the user's command. The step is retried automatically.
@@ -199,6 +199,9 @@ impl From<&str> for InfraReason {
 impl Outcome {
     /// The reason of a step that is skipped because its `when` is false.
     pub const CONDITION: &str = "its condition";
+
+    /// The cause of a skip for a step that would have continued a part of a step with `split` that had no tests.
+    pub const EMPTY_PART: &str = "a part without tests";
 
     /// Whether the step passed, so that its child steps may start.
     pub fn is_passed(&self) -> bool {

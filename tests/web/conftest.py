@@ -158,6 +158,9 @@ def with_pytest(tmp_path_factory):
             shutil.copytree(package, context / "packages" / package.name)
     shutil.copy(installed / "py.py", context / "packages")
     lines = [f"FROM {host_image('python')}", "COPY packages /packages", "ENV PYTHONPATH=/packages"]
+    (context / "pytest").write_text("#!/usr/bin/python3\nimport pytest\nraise SystemExit(pytest.main())\n")
+    (context / "pytest").chmod(0o755)
+    lines.append("COPY pytest /usr/local/bin/")
     (context / "Dockerfile").write_text("\n".join(lines))
     docker("build", "--quiet", "--tag", "longshore-test/pytest", str(context))
     return "longshore-test/pytest"

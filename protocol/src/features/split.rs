@@ -29,4 +29,7 @@ impl Split {
 
     /// The output value in which a part reports the checksum of the names that it has listed.
     pub const CHECKSUM_VALUE: &str = "split_list";
+
+    /// The output value that only a part without tests has. Such a part has not run the step's command.
+    pub const EMPTY_VALUE: &str = "split_empty";
 }

@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, ExitCode, Stdio};
 
-use longshore_supervisor::wire::{CHECKSUM_PATH, SplitOrder};
+use longshore_supervisor::wire::{CHECKSUM_PATH, NO_TESTS, SplitOrder};
 
 use self::balance::Share;
 
@@ -38,7 +38,8 @@ fn run_share(arguments: &[String]) -> Result<(), String> {
     let Share { names, listed, unknown, checksum } =
         balance::share(&listed, &measured.unwrap_or_default(), part.into(), parts.into());
     // The coordinator compares the checksums of all parts.
-    std::fs::write(CHECKSUM_PATH, format!("{checksum:016x}")).map_err(|error| format!("{CHECKSUM_PATH}: {error}"))?;
+    let report = format!("{checksum:016x}{}", if names.is_empty() { NO_TESTS } else { "" });
+    std::fs::write(CHECKSUM_PATH, report).map_err(|error| format!("{CHECKSUM_PATH}: {error}"))?;
     eprintln!(
         "longshore: part {part} of {parts} runs {} of {listed} tests; {unknown} have no known duration",
         names.len()

@@ -42,8 +42,8 @@ pub use contents::{Contents, EXIT_PLACEHOLDER, MARKER, SparseFile};
 pub use guards::{Guards, Hit, KEY_BYTES, KEY_FILE, PROBE_FILES, PROXY_PORT, PROXY_SOCKET};
 pub use open::{OPEN_SOCKET, Open, Opened, ToOpen};
 pub use provided::{
-    CHECKSUM_PATH, CacheMount, HOST_CA_FILE, MOUNTED_AT, OPERATOR_CA_FILE, PRIVATE_DIR, ROW_PATH, SUMMARY_PATH, Secret,
-    SplitOrder, VALUES_PATH,
+    CHECKSUM_PATH, CacheMount, HOST_CA_FILE, MOUNTED_AT, NO_TESTS, OPERATOR_CA_FILE, PRIVATE_DIR, ROW_PATH,
+    SUMMARY_PATH, Secret, SplitOrder, VALUES_PATH,
 };
 pub use undo::{FileTime, ORIGINALS_FILE, Original, Undo};
 

@@ -21,6 +21,9 @@ pub const SUMMARY_PATH: &str = "/dev/longshore-step/summary";
 /// values, because the step's command may overwrite those.
 pub const CHECKSUM_PATH: &str = "/dev/longshore-step/checksum";
 
+/// What follows the checksum if the part has no tests.
+pub const NO_TESTS: &str = " no tests";
+
 /// The file with the data row that a command processes.
 pub const ROW_PATH: &str = "/dev/longshore-step/row";
 

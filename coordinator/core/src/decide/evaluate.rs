@@ -9,7 +9,7 @@ use longshore_protocol::features::Input;
 use longshore_protocol::{Outcome, RunId, StepName};
 
 use super::row_restarts::unscored_failure;
-use super::{Core, Decision};
+use super::{Core, Decision, split};
 use crate::journal::{End, Entry, Evaluation, Millis, PlannedInstance, Rendered, Runs, Verdict, input_bytes};
 use crate::state::{Run, is_of_row};
 
@@ -19,7 +19,8 @@ const INPUTS_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Why a step does not run.
 enum Refusal {
-    /// The step is skipped. Holds the name of the step that caused this, or [`Outcome::CONDITION`].
+    /// The step is skipped. Holds the name of the step that caused this, or another cause such as
+    /// [`Outcome::CONDITION`].
     Skipped(String),
     /// An error message for the pipeline's author.
     Error(String),
@@ -42,6 +43,12 @@ impl Core {
         match evaluation(run, index, deferred, &mut scope).map(Box::new) {
             Ok(evaluation) => self.append(Entry::Evaluated { run: id, execution, evaluation }, now, out),
             Err(Refusal::Skipped(because)) => self.settle(id, index, Outcome::Skipped { because }, now, out),
+            Err(Refusal::Error(_))
+                if split::continues_empty_part(run, index)
+                    || split::is_paired_with_empty_part(run, index, scope.blamed().into_iter()) =>
+            {
+                self.settle(id, index, Outcome::Skipped { because: Outcome::EMPTY_PART.to_owned() }, now, out);
+            }
             Err(Refusal::Error(reason)) => {
                 let end = if scope.blamed().into_iter().any(|name| is_answer_of_row(run, index, name)) {
                     let unscored = unscored_failure(run, index, &Outcome::Error { reason: reason.clone() });
@@ -86,6 +93,9 @@ fn evaluation(run: &Run, index: usize, deferred: &Deferred, scope: &mut Scope<'_
     let mut follows_failure = || awaited.any(|step| run.went_wrong(run.seen_from(index, *step)));
     if !is_decided && ((planned.when == When::Failed && !follows_failure()) || !scope.holds()?) {
         return Err(Refusal::Skipped(Outcome::CONDITION.to_owned()));
+    }
+    if split::continues_empty_part(run, index) {
+        return Err(Refusal::Skipped(Outcome::EMPTY_PART.to_owned()));
     }
     if let Some(parent) = run.parent(index)
         && !run.steps[parent].has_passed()
@@ -161,7 +171,8 @@ fn instances(
     planned.collect()
 }
 
-/// Adds the outputs of other steps as inputs. A step that did not pass contributes whatever outputs it has.
+/// Adds the outputs of other steps as inputs. A step that did not pass, or had no tests, contributes whatever outputs
+/// it has.
 fn add_inputs(
     run: &Run,
     index: usize,
@@ -172,7 +183,7 @@ fn add_inputs(
         let name = &run.planned(step).name;
         let target =
             if name == from || is_of_row(step) { target.clone() } else { instance_target(target, name.as_str()) };
-        let optional = !run.steps[step].has_passed();
+        let optional = !run.steps[step].has_passed() || split::is_empty(run, step);
         match run.outputs(step).and_then(|outputs| outputs.files.clone()) {
             Some(files) => to.push(Input { from: name.clone(), files, path: path.clone(), target, optional }),
             None if optional => {}
@@ -200,6 +211,7 @@ fn result_of<'a>(run: &'a Run, index: usize, names: &[StepName]) -> StepResult<'
 fn severity(run: &Run, step: usize) -> (u8, &'static str) {
     match &run.steps[step].outcome {
         Some(Outcome::Passed) => (4, "passed"),
+        _ if run.is_skipped_without_tests(step) => (4, "passed"),
         Some(Outcome::Skipped { .. }) | None => (3, "skipped"),
         Some(Outcome::Cancelled { .. }) => (2, "cancelled"),
         Some(Outcome::Infra { .. }) => (1, "infra"),

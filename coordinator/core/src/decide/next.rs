@@ -3,7 +3,7 @@
 use longshore_protocol::RunId;
 use longshore_protocol::outcome::Outcome;
 
-use super::{Core, Decision};
+use super::{Core, Decision, split};
 use crate::journal::Millis;
 use crate::state::{AttemptKey, Stage};
 
@@ -54,6 +54,8 @@ impl Core {
                 }
                 if self.state.runs[&id].awaits_evaluation(index) {
                     self.evaluate(id, index, now, out);
+                } else if split::continues_empty_part(&self.state.runs[&id], index) {
+                    self.settle(id, index, Outcome::Skipped { because: Outcome::EMPTY_PART.to_owned() }, now, out);
                 } else if self.state.runs[&id].lacks_approval(index) {
                     self.ask_for_approval(id, index, now, out);
                 } else {

@@ -1,9 +1,10 @@
-//! Checks that the parts of a step with `split` have divided the same list of tests.
+//! Checks that the parts of a step with `split` have divided the same list of tests, and finds the steps that a part
+//! without tests leaves with nothing to do.
 
 use longshore_pipeline::without_part;
-use longshore_protocol::Outcome;
 use longshore_protocol::event::AttemptResult;
 use longshore_protocol::features::Split;
+use longshore_protocol::{Outcome, StepName};
 
 use crate::state::{Run, Stage};
 
@@ -32,6 +33,27 @@ pub(super) fn disagreement(run: &Run, step: usize, result: &AttemptResult) -> Op
          list files if the names of tests vary, and start a new run, because a retry keeps the parts that passed"
     );
     Some(Outcome::Error { reason })
+}
+
+/// Whether a step is a part without tests, or was skipped for one. Such a step has left nothing behind.
+pub(super) fn is_empty(run: &Run, step: usize) -> bool {
+    let has_no_tests = || run.outputs(step).is_some_and(|outputs| outputs.values.contains_key(Split::EMPTY_VALUE));
+    (run.planned(step).spec.features.split.is_some() && run.steps[step].has_passed() && has_no_tests())
+        || run.is_skipped_without_tests(step)
+}
+
+/// Whether a step would work on the files of a part without tests.
+pub(super) fn continues_empty_part(run: &Run, step: usize) -> bool {
+    let inputs = run.planned(step).inputs.iter().map(|input| &input.from);
+    run.parent(step).is_some_and(|parent| is_empty(run, parent)) || is_paired_with_empty_part(run, step, inputs)
+}
+
+/// Whether a step has an instance for each part, and all the parts among the steps that it `uses` are empty. A step
+/// without such instances must run, because no other instance does its work.
+pub(super) fn is_paired_with_empty_part<'a>(run: &Run, step: usize, uses: impl Iterator<Item = &'a StepName>) -> bool {
+    let has_part = |name: &StepName| without_part(name) != name.as_str();
+    let mut parts = uses.filter(|name| has_part(name) && has_part(&run.planned(step).name)).peekable();
+    parts.peek().is_some() && parts.all(|name| run.named(name).is_some_and(|part| is_empty(run, part)))
 }
 
 fn passed_with(result: &AttemptResult) -> Option<&String> {

@@ -40,7 +40,12 @@ impl Run {
     }
 
     pub(crate) fn counts_as_passed(&self, step: usize) -> bool {
-        self.steps[step].has_passed() || self.is_allowed_failure(step)
+        self.steps[step].has_passed() || self.is_allowed_failure(step) || self.is_skipped_without_tests(step)
+    }
+
+    /// Whether a step was skipped because it belongs to a part of a step with `split` that had no tests.
+    pub(crate) fn is_skipped_without_tests(&self, step: usize) -> bool {
+        matches!(&self.steps[step].outcome, Some(Outcome::Skipped { because }) if because == Outcome::EMPTY_PART)
     }
 
     /// The dependents that `step` no longer blocks, now that it has finished.

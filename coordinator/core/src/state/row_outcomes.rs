@@ -20,7 +20,10 @@ impl Run {
         let counts = &set.checkpoint.counts[set.place(member)];
         let cancelled_by = || [member].iter().chain(&set.members).find_map(|member| self.cancelled_by(*member));
         if !set.is_exhausted() {
-            let skipped = || Outcome::Skipped { because: self.planned(set.members[0]).name.to_string() };
+            let head = set.members[0];
+            let is_empty = self.is_skipped_without_tests(head);
+            let cause = if is_empty { Outcome::EMPTY_PART } else { self.planned(head).name.as_str() };
+            let skipped = || Outcome::Skipped { because: cause.to_owned() };
             return cancelled_by().map_or_else(skipped, |by| Outcome::Cancelled { by });
         }
         if counts.of(Verdict::Cancelled) > 0 {

@@ -44,6 +44,9 @@ impl Timeline<'_> {
                     format!("it was skipped because its condition is false: {}", condition.unwrap_or_default())
                 }
             },
+            Outcome::Skipped { because } if because == Outcome::EMPTY_PART => {
+                "it was skipped because its part had no tests; the steps that wait for it can still run".to_owned()
+            }
             Outcome::Skipped { because } => {
                 let needed = self.progress.of(ExecutionId::of_step(self.run, &because.as_str().into())).outcome;
                 let how = needed.map(|outcome| format!(", which {}", words::ended(outcome))).unwrap_or_default();

@@ -129,6 +129,31 @@ fn p25_the_child_of_a_step_that_a_retry_gave_other_inputs_runs_again() {
 }
 
 #[test]
+fn the_child_of_a_part_without_tests_is_skipped_and_holds_up_no_step_or_retry() {
+    let mut core = TestCore::new();
+    core.join_newest("a", 4);
+    let (run, submitted) = core.submit_file(
+        "steps:
+        - {name: test, run: x $@, split: {parts: 2, list: ls}}
+        - {name: report, from: test}
+        - {name: deploy, needs: [report]}",
+    );
+    let jobs = submitted.jobs();
+    assert_eq!(names(&core.hand_out(&jobs[1].1, Outcome::Passed, outputs("", &[("split_empty", "true")]))), NOTHING);
+    let report = core.end(&jobs[0].1, Outcome::Passed).first_job();
+    core.end(&report, FAILED);
+    core.restart();
+    let again = core.retry(run, &[]);
+    assert!(names(&again).iter().all(|name| name.ends_with("[part=1]")), "{:?}", names(&again));
+    let mut job = again.first_job();
+    while job.step.as_str() != "deploy" {
+        job = core.end(&job, Outcome::Passed).first_job();
+    }
+    core.end(&job, Outcome::Passed);
+    assert_eq!(core.run_outcome(run), Some(RunOutcome::Passed));
+}
+
+#[test]
 fn parts_that_have_listed_different_tests_do_not_both_pass() {
     for (matrix, checksums, expected) in
         [("[1]", &["a", "b"][..], RunOutcome::Failed), ("[1, 2]", &["a", "a", "b", "b"], RunOutcome::Passed)]

@@ -133,7 +133,8 @@ pub(super) async fn after_command<E: Engine>(
         end = Box::pin(outputs::collect(context, task, end)).await;
         end = rows::unless_unscored(task, end).await;
     }
-    if !task.job.spec.features.junit.is_empty() && !is_collected {
+    let is_empty_part = task.outputs.as_ref().is_some_and(|it| values::are_of_empty_part(task, &it.values));
+    if !task.job.spec.features.junit.is_empty() && !is_collected && !is_empty_part {
         Box::pin(reports::upload(context, task, &end)).await;
     }
     summary::upload(context, task, &end).await;

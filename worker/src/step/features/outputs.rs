@@ -59,13 +59,14 @@ async fn note_problems(task: &mut Task, mut problems: Vec<Problem>) -> Option<En
     let mut first = None;
     for problem in problems {
         // Mask the messages, because they contain file names that the command chose.
-        let (Problem::Own(reason) | Problem::Values(reason) | Problem::Infra(reason)) = &problem;
+        let (Problem::Own(reason) | Problem::Missing(reason) | Problem::Values(reason) | Problem::Infra(reason)) =
+            &problem;
         let reason = task.mask_text(reason);
         let (note, end) = match problem {
             Problem::Values(_) if task.job.spec.features.row.is_some() => {
                 (reason.clone(), End::infra(InfraStage::Exec, InfraCause::InvalidValues.with(reason)))
             }
-            Problem::Own(_) | Problem::Values(_) => (reason.clone(), End::error(reason)),
+            Problem::Own(_) | Problem::Missing(_) | Problem::Values(_) => (reason.clone(), End::error(reason)),
             Problem::Infra(_) => (format!("{NOT_STORED}: {reason}"), End::infra(InfraStage::Snapshot, reason)),
         };
         task.note(&note).await;
@@ -95,6 +96,9 @@ async fn collect_all<E: Engine>(context: &Context<E>, task: &mut Task) -> Result
     }
     if rows::unscored(task, &outputs.values).is_none() {
         outputs.files = store_files(context, task, &logs, &mut problems).await?;
+    }
+    if values::are_of_empty_part(task, &outputs.values) {
+        problems.retain(|problem| !matches!(problem, Problem::Missing(_)));
     }
     if problems.iter().any(Problem::is_own)
         && let Some(missing) = missing_secret(task).await?
@@ -159,7 +163,7 @@ async fn pack<E: Engine>(
         };
         match context.retrying("extract", || extract(context, task, logs, &request)).await? {
             (Extracted::Packed { files, missing }, archive) => {
-                let problem = |pattern| Problem::Own(format!("the output `{pattern}` does not exist"));
+                let problem = |pattern| Problem::Missing(format!("the output `{pattern}` does not exist"));
                 problems.extend(missing.iter().map(problem));
                 if missing.len() < patterns.len() {
                     return Ok(Some((archive, files + logs.len() as u64)));

@@ -3,6 +3,8 @@
 pub(super) enum Problem {
     /// The step did something wrong.
     Own(String),
+    /// The step did not write one of its outputs.
+    Missing(String),
     /// The step wrote values that cannot be used.
     Values(String),
     /// The Engine, the disk or the store failed.
@@ -15,6 +17,6 @@ impl Problem {
     }
 
     pub(super) fn is_own(&self) -> bool {
-        matches!(self, Self::Own(_) | Self::Values(_))
+        matches!(self, Self::Own(_) | Self::Missing(_) | Self::Values(_))
     }
 }

@@ -14,6 +14,7 @@ use futures_util::FutureExt as _;
 use longshore_engine::{Engine, StepFile};
 use longshore_protocol::encoding::decode;
 use longshore_protocol::features::{Split, UNSCORED_VALUE, VALUES_BYTES_MAX, VALUES_VARIABLE};
+use longshore_supervisor::wire::NO_TESTS;
 
 use super::problem::Problem;
 use crate::state::context::Context;
@@ -34,9 +35,12 @@ pub(super) async fn read<E: Engine>(context: &Context<E>, task: &Task) -> Result
     let values = parse(&file).or_else(|why| only_unscored(&file).filter(|_| is_row).ok_or(why));
     let mut values = values.map_err(refused)?;
     if task.job.spec.features.split.is_some() {
-        let checksum = read_file(context, task, StepFile::Checksum, CHECKSUM_BYTES).await?;
-        let checksum = checksum.and_then(|bytes| String::from_utf8(bytes).ok()).filter(|text| !text.is_empty());
-        values.extend(checksum.map(|checksum| (Split::CHECKSUM_VALUE.to_owned(), checksum)));
+        let report = read_file(context, task, StepFile::Checksum, CHECKSUM_BYTES + NO_TESTS.len()).await?;
+        let report = report.and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default();
+        let checksum = report.trim_end_matches(NO_TESTS);
+        values.remove(Split::EMPTY_VALUE);
+        values.extend(report.ends_with(NO_TESTS).then(|| (Split::EMPTY_VALUE.to_owned(), "true".to_owned())));
+        values.extend((!checksum.is_empty()).then(|| (Split::CHECKSUM_VALUE.to_owned(), checksum.to_owned())));
     }
     let masker = task.masker();
     match values.iter().find(|(key, value)| masker.finds(format!("{key}={value}").as_bytes())) {
@@ -45,6 +49,11 @@ pub(super) async fn read<E: Engine>(context: &Context<E>, task: &Task) -> Result
         }
         None => Ok(values),
     }
+}
+
+/// Whether these are the values of a part without tests. Its command has not run, so its files are not expected.
+pub(super) fn are_of_empty_part(task: &Task, values: &BTreeMap<String, String>) -> bool {
+    task.job.spec.features.split.is_some() && values.contains_key(Split::EMPTY_VALUE)
 }
 
 async fn read_file<E: Engine>(
