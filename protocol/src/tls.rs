@@ -16,8 +16,8 @@ pub(crate) fn trusting_the_system() -> io::Result<ClientConfig> {
     trusting_also(&[])
 }
 
-/// Like [`trusting_the_system`], but also trusts the certificate authorities in `pem`.
-pub(crate) fn trusting_also(pem: &[u8]) -> io::Result<ClientConfig> {
+/// A TLS configuration that trusts the system's certificate authorities, and those in `pem`.
+pub fn trusting_also(pem: &[u8]) -> io::Result<ClientConfig> {
     authorities(pem).map(trusting)
 }
 

@@ -31,7 +31,7 @@ pub(crate) fn answer(link: &Link, request: &Open) -> io::Result<Option<Relay>> {
         ToOpen::Connection(host, port) => {
             let addresses = own_addresses(host, &read_hosts().unwrap_or_default());
             match addresses.iter().find_map(|address| connect(*address, *port).ok()) {
-                Some(server) => return Ok(Some(Relay::new(worker, server.into(), header(Opened::Done)))),
+                Some(server) => return Ok(Some(Relay::framed(worker, server.into(), header(Opened::Done)))),
                 None if addresses.is_empty() => Opened::Foreign,
                 None => Opened::Failed,
             }

@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::os::fd::{AsFd as _, BorrowedFd};
 use std::path::PathBuf;
 
+use longshore_supervisor::network::frames::GREETING;
 use longshore_supervisor::wire::PROXY_PORT;
 use rustix::event::PollFlags;
 
@@ -48,11 +49,11 @@ impl Proxy {
             && self.connections.len() < CONNECTIONS_MAX
             && let Ok((client, _)) = self.listener.accept()
         {
-            // If the worker cannot be reached, the client's connection is simply closed.
+            // If the worker cannot be reached, the client's connection is closed without an answer.
             if let (Ok(()), Ok(()), Ok(worker)) =
                 (client.set_nonblocking(true), client.set_nodelay(true), link::connect_to(&self.worker))
             {
-                self.connections.push(Relay::new(client.into(), worker, Vec::new()));
+                self.connections.push(Relay::framed(worker, client.into(), vec![GREETING]));
             }
         }
     }

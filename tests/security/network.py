@@ -1,6 +1,7 @@
 """Longshore runs in a network namespace whose only link leads to that of `world.py`. Neither has a default route, so
 their addresses mean nothing outside."""
 
+import pickle
 import subprocess
 import sys
 from pathlib import Path
@@ -37,6 +38,7 @@ class World:
         (folder / "resolv.conf").write_text(f"nameserver {PUBLIC}\n")
         (folder / "nsswitch.conf").write_text("hosts: files dns\n")
         names = f'for it in hosts resolv.conf nsswitch.conf; do mount --bind {folder}/$it /etc/$it; done; exec "$@"'
+        self.far = far
         self.enter_far = [*AS_ROOT, "nsenter", "-t", far, "-n"]
         self.enter = [*AS_ROOT, "nsenter", "-t", near, "-n", "unshare", "--mount", "sh", "-ec", names, "-"]
 
@@ -44,6 +46,10 @@ class World:
     def start(script):
         command = [*AS_ROOT, "unshare", "--net", "sh", "-ec", script]
         return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+
+    def script(self, name, actions):
+        """Tells the servers of `scripted.py` how to answer."""
+        packages.put(self.folder / "scripts" / name, pickle.dumps(actions))
 
     def requests(self):
         return (self.folder / "requests").read_text()

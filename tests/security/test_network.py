@@ -48,14 +48,62 @@ def test_batch_has_an_allow_list_and_a_disk(run, longshore, tools):
     assert [record["outcome"] for record in longshore.results("batch")] == ["passed", "failed"]
 
 
+def raw(requests):
+    """Sends bytes to the proxy, and prints what comes back."""
+    return f"printf '{requests}' | nc 127.0.0.1 31280"
+
+
+@pytest.mark.short
 def test_each_request_of_a_connection_is_judged(run, world):
-    """An allow list reaches no other name | on a kept connection, and by the header Host"""
-    script = (
-        "curl -s -H 'Host: other.test' http://packages.test/hello http://other.test/hello http://packages.test/hello"
-    )
+    """An allow list reaches no other name | on a kept connection, with requests sent ahead, and by the header Host"""
+    urls = "http://packages.test/hello http://mirror.test/hello http://packages.test/hello"
+    ahead = "".join(rf"GET {url}?ahead HTTP/1.1\r\nHost: h\r\n\r\n" for url in urls.split())
+    script = f"curl -s --noproxy '' -H 'Host: mirror.test' {urls}; {raw(ahead)}"
+    ended = run(script, {"allow": ["packages.test"]}, "--network-allow", "mirror.test")
+    assert ended.observed() == {"reached": ["packages.test:80"], "refused": ["mirror.test:80"]}
+    asked = [line.split()[:3] for line in world.requests().splitlines()]
+    assert asked == [*[[f"{PUBLIC}:80", "mirror.test", "/hello"]] * 2, [f"{PUBLIC}:80", "h", "/hello?ahead"]]
+    assert ended.text.count("hello from the world") == 3
+
+
+def test_a_failure_has_no_answer_and_the_log_has_its_reason(run):
+    """The proxy invents no answer | a refused host, a closed port and FTP, by a script that reads the variables"""
+    urls = "http://other.test/ https://other.test/ http://packages.test:81/ https://packages.test:82/ ftp://other.test/"
+    get = 'curl -sS -i -o saved --noproxy "" -x "$HTTPS_PROXY"'
+    script = f"for url in {urls}; do ! {get} $url || exit 1; done; test ! -e saved; {get} http://packages.test/hello"
     ended = run(script, {"allow": ["packages.test"]})
-    assert ended.observed() == {"reached": ["packages.test:80"], "refused": ["other.test:80"]}
-    assert [line.split()[1] for line in world.requests().splitlines()] == ["packages.test"] * 2
+    assert ended.outcome() == "passed" and "add `other.test` to the step's `network.allow`" in ended.text
+    assert all(f"cannot reach packages.test:{port}: Connection refused" in ended.text for port in (81, 82))
+    assert "for other protocols, unset `all_proxy`" in ended.text
+
+
+def test_the_operators_proxy_gets_only_requests_for_the_checked_host(run, longshore, world):
+    """An allow list reaches no other name | through the operator's proxy: by Host, by an upgrade and inside a body"""
+    longshore.env["http_proxy"] = f"http://{PRIVATE}:3128"
+    world.script("upgrade", ["upgrade", "close"])
+    hidden = r"GET http://other.test/hello HTTP/1.1\r\n\r\n"
+    upgrade = r"HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
+    get = r"GET http://packages.test/hello HTTP/1.1\r\n"
+    requests = [
+        f"GET http://packages.test:8000/upgrade/ {upgrade}",
+        f"GET http://packages.test/hello {upgrade}{hidden}",
+        rf"{get}Host: other.test\r\n\r\n",
+        rf"{get}Content-Length: 40\r\n\r\n{hidden}",
+        rf"{get}Content-Length: 0\r\nContent-Length: 40\r\n\r\n{hidden}",
+        rf"{get}Transfer-Encoding: chunked\r\n\r\n{hidden}",
+        rf"{get}\r\n{get}\r\n",
+    ]
+    ended = run("; ".join(f"{raw(it)} || :" for it in requests), {"allow": ["packages.test"]})
+    assert "101 Switching Protocols" in ended.text and ended.text.count("hello") == 5
+    assert "other.test" not in world.requests() and "a malformed HTTP request was not sent" in ended.text
+
+
+def test_the_worker_does_tls_for_a_client_that_asks_for_it(run, world):
+    """Tools work through an allow list | HTTPS by BusyBox's wget, with and without the server's CA"""
+    script, network = "wget -O- https://packages.test/hello", {"allow": ["packages.test"]}
+    assert "hello from the world" in run(script, network, "--ca-cert", world.folder / "ca.pem").text
+    untrusted = run(script, network)
+    assert untrusted.outcome() == "failed" and "the worker's TLS: invalid peer certificate" in untrusted.text
 
 
 @pytest.mark.parametrize(
@@ -65,9 +113,9 @@ def test_each_request_of_a_connection_is_judged(run, world):
 def test_only_public_addresses_are_reached(run, world, network):
     """No private address, and not the host | names of a private, a loopback and the host's public address; numbers"""
     hosts = ["mirror.test", "loop.test", "host.test", PRIVATE]
-    script = "".join(f"curl -s http://{host}/hello; " for host in [*hosts, "packages.test"])
+    script = "".join(f"curl -s --noproxy '' http://{host}/hello || :; " for host in [*hosts, "packages.test"])
     # Use nc, because curl would convert the number to an IP address itself.
-    script += "printf 'CONNECT 168361986:80 HTTP/1.1\\r\\n\\r\\n' | nc 127.0.0.1 ${HTTP_PROXY##*:}"
+    script += "printf 'CONNECT 168361986:80 HTTP/1.1\\r\\n\\r\\n' | nc 127.0.0.1 ${HTTP_PROXY##*:} || :"
     ended = run(script, network)
     refused = sorted(f"{host}:80" for host in [*hosts, "168361986"])
     assert ended.observed() == {"reached": ["packages.test:80"], "refused": refused}
@@ -77,7 +125,7 @@ def test_only_public_addresses_are_reached(run, world, network):
 
 def test_the_operator_lists_a_mirror_and_excludes_a_range(run):
     """The operator decides beyond that | a private mirror on its list, at its port and another; an excluded range"""
-    script = "for host in mirror.test mirror.test:443 packages.test; do curl -s http://$host/hello; done"
+    script = "for host in mirror.test mirror.test:443 packages.test; do curl -s http://$host/hello || :; done"
     ended = run(script, "internet", "--network-allow", "mirror.test:80", "--network-deny", "11.0.0.0/8")
     assert ended.observed() == {"reached": ["mirror.test:80"], "refused": ["mirror.test:443", "packages.test:80"]}
 
@@ -103,7 +151,9 @@ def test_the_operators_proxy_is_used_and_its_password_stays_outside(run, longsho
     else:
         settings = {"proxies": {"default": {"httpProxy": proxy, "httpsProxy": proxy}}}
         (longshore.home / "config.json").write_text(json.dumps(settings))
-    ended = run(GET + "https://behind.test/hello http://behind.test/hello http://mirror.test/hello; env", "internet")
+    ended = run(
+        GET + "https://behind.test/hello http://behind.test/hello http://mirror.test/hello || :; env", "internet"
+    )
     assert ended.observed() == {"reached": ["behind.test:443", "behind.test:80"], "refused": ["mirror.test:80"]}
     assert ended.text.count("hello from the world") == 2 and "hunter2" not in ended.text
     assert world.requests().count("Basic bWU6aHVudGVyMg==") == 2

@@ -1,7 +1,7 @@
 """The servers of tests/security, in a network namespace that leads nowhere: `world.py FOLDER`.
 
 It serves FOLDER/files at ports 80 and 443, is the operator's proxy at 3128, and notes each request in FOLDER/requests.
-Its name server knows no name, and notes each query in FOLDER/lookups.
+Its name server knows no name, and notes each query in FOLDER/lookups. It also runs the servers of `scripted.py`.
 """
 
 import select
@@ -14,6 +14,8 @@ import threading
 from functools import partial
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+
+import scripted
 
 FOLDER = Path(sys.argv[1])
 
@@ -43,7 +45,11 @@ class Handler(SimpleHTTPRequestHandler):
     def do_CONNECT(self):
         self.note()
         self.close_connection = True
-        with socket.create_connection(("127.0.0.1", 443)) as far:
+        port = int(self.path.split(":")[1])
+        if port not in (443, scripted.PORT):
+            self.send_error(403)
+            return
+        with socket.create_connection(("127.0.0.1", port)) as far:
             self.wfile.write(b"HTTP/1.1 200 OK\r\n\r\n")
             other = {far: self.connection, self.connection: far}
             while (ready := select.select(list(other), [], [])[0][0]) and (data := ready.recv(65536)):
@@ -74,11 +80,13 @@ class Counter(socketserver.StreamRequestHandler):
 silent = socket.create_server(("0.0.0.0", 9001), backlog=1000)  # never answers
 for server in (socketserver.UDPServer(("0.0.0.0", 53), Names), socketserver.TCPServer(("0.0.0.0", 9000), Counter)):
     threading.Thread(target=server.serve_forever, daemon=True).start()
+context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+context.load_cert_chain(FOLDER / "world.pem", FOLDER / "world.key")
+for server in (scripted.Server(scripted.PORT, FOLDER), scripted.Server(scripted.TLS_PORT, FOLDER, context)):
+    threading.Thread(target=server.serve_forever, daemon=True).start()
 for port in (80, 443, 3128):
     server = ThreadingHTTPServer(("0.0.0.0", port), partial(Handler, directory=FOLDER / "files"))
     if port == 443:
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        context.load_cert_chain(FOLDER / "world.pem", FOLDER / "world.key")
         server.socket = context.wrap_socket(server.socket, server_side=True)
     threading.Thread(target=server.serve_forever, daemon=True).start()
 print("ready", flush=True)

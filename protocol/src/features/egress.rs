@@ -34,6 +34,11 @@ impl Egress {
         self.patterns().filter(|pattern| !pattern.is_below).map(|pattern| pattern.host)
     }
 
+    /// The domains whose subdomains are listed with a wildcard.
+    pub fn wildcard_parents(&self) -> impl Iterator<Item = String> {
+        self.patterns().filter(|pattern| pattern.is_below).map(|pattern| pattern.host)
+    }
+
     fn patterns(&self) -> impl Iterator<Item = HostPattern> {
         let patterns = if let Self::Allow(patterns) = self { &patterns[..] } else { &[] };
         patterns.iter().filter_map(|pattern| pattern.parse().ok())

@@ -4,11 +4,15 @@
 //! A socket belongs to the network namespace in which it was created, whoever holds it. So the supervisor, which has no
 //! privileges, creates the [`Sockets`], and [passes](passing) them to a process with `NET_ADMIN`. That process installs
 //! the `rules` and a sandbox's `bridges`, which `nftables` and `netlink` encode.
+//!
+//! The connections to the HTTP proxy are not routed, but forwarded in [`frames`]. Both kinds can pass a [`reset`] on.
 
 mod bridges;
+pub mod frames;
 mod netlink;
 mod nftables;
 pub mod passing;
+pub mod reset;
 mod rules;
 mod sockets;
 

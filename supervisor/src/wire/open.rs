@@ -21,7 +21,8 @@ pub struct Open {
 pub enum ToOpen {
     /// New [`Sockets`](crate::network::Sockets), which are passed with the response.
     Sockets,
-    /// A connection to this host and port, if the host is the container itself. Its bytes follow the response.
+    /// A connection to this host and port, if the host is the container itself. Its bytes follow the response, in
+    /// [frames](crate::network::frames) if the supervisor's connections to the proxy have them.
     Connection(String, u16),
 }
 

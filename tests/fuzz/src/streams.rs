@@ -10,7 +10,7 @@ use longshore_supervisor::docker_api::read_request;
 use longshore_supervisor::mask::Masker;
 use longshore_supervisor::wire::{Decoder, FromSupervisor, Message, ToSupervisor, encode};
 use longshore_worker::egress::dns::{QUERY_BYTES_MAX, answer};
-use longshore_worker::egress::requests::{NoConnection, Target, Upstream, Via, serve};
+use longshore_worker::egress::proxy::{Target, Traffic, Upstream, Via, serve};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 
 /// The first byte sets the size of the pieces in which the input arrives. The decoded messages must not depend on that
@@ -57,23 +57,23 @@ pub(crate) fn mask(bytes: &[u8]) {
 }
 
 /// The first byte selects whether there is an upstream proxy, and whether the connection was routed.
-/// Only the host `a.test` is allowed, so every request that
-/// is forwarded, to the host or to the upstream proxy, must name `a.test`.
+/// Only the host `a.test` is allowed, so the upstream proxy must get only requests that name `a.test`.
 pub(crate) fn proxy(bytes: &[u8]) {
     let Some((choice, request)) = bytes.split_first() else { return };
     let has_proxy = choice % 2 == 1;
-    let only = (choice & 2 != 0).then(|| Target { host: "a.test".to_owned(), port: 80, is_tunnel: false });
+    let only = (choice & 2 != 0).then(|| Target { host: "a.test".to_owned(), port: 80, traffic: Traffic::Http });
     let servers = Arc::new(Mutex::new(Vec::new()));
     let connect = |target: Target| {
         assert_eq!(normal_host(&target.host).as_ref(), Some(&target.host));
         let servers = Arc::clone(&servers);
         async move {
             if target.host != "a.test" {
-                return Err(NoConnection { status: 403.try_into().ok(), reason: target.to_string() });
+                return Err(std::io::ErrorKind::PermissionDenied.into());
             }
             let (stream, far) = duplex(1024);
-            servers.lock().unwrap().push(tokio::spawn(server(far, has_proxy || !target.is_tunnel)));
-            Ok(Upstream { stream, via: has_proxy.then_some(Via { authorization: None }) })
+            let via = (has_proxy && target.traffic == Traffic::Http).then_some(Via { authorization: None });
+            servers.lock().unwrap().push(tokio::spawn(server(far, via.is_some())));
+            Ok(Upstream { stream: Box::new(stream), via })
         }
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
@@ -82,7 +82,7 @@ pub(crate) fn proxy(bytes: &[u8]) {
         let (mut answers, mut requests) = tokio::io::split(step);
         let ask = async { drop((requests.write_all(request).await, requests.shutdown().await)) };
         let hear = async { drop(answers.read_to_end(&mut Vec::new()).await) };
-        let all = async { tokio::join!(serve(worker, only, connect), ask, hear) };
+        let all = async { drop(tokio::join!(serve(worker, only, connect), ask, hear)) };
         tokio::time::timeout(Duration::from_mins(1), all)
             .await
             .expect("the connection ends when the step has closed it");
@@ -116,22 +116,26 @@ pub(crate) fn docker(mut bytes: &[u8]) {
     }
 }
 
-async fn server(mut stream: DuplexStream, is_http: bool) {
+/// Answers with the end of what it has read, so that the input decides the response too.
+async fn server(mut stream: DuplexStream, is_proxy: bool) {
     let mut head = Vec::new();
-    while is_http && !head.ends_with(b"\r\n\r\n") {
+    while !head.ends_with(b"\r\n\r\n") {
         let Ok(byte) = stream.read_u8().await else { return };
-        head.push(byte.to_ascii_lowercase());
+        head.push(byte);
     }
-    if is_http {
-        let head = String::from_utf8_lossy(&head);
+    if is_proxy {
+        let head = String::from_utf8_lossy(&head).to_ascii_lowercase();
         let is_ours = |text: &str| {
             text.strip_prefix("a.test").is_some_and(|rest| rest.is_empty() || rest.starts_with([':', '/']))
         };
-        let hosts: Vec<_> = head.split("\r\n").filter_map(|line| line.strip_prefix("host: ")).collect();
+        let hosts: Vec<_> = head.split('\n').filter_map(|line| line.strip_prefix("host:")).collect();
         let address = head.split(' ').nth(1).unwrap();
-        assert!(hosts.len() == 1 && is_ours(hosts[0]), "{head}");
-        assert!(address.starts_with('/') || is_ours(address.strip_prefix("http://").unwrap_or(address)), "{head}");
-        drop(stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n").await);
+        assert!(hosts.len() == 1 && is_ours(hosts[0].trim()), "{head}");
+        assert!(is_ours(address.strip_prefix("http://").unwrap_or(address)), "{head}");
+        assert!(head.starts_with("connect ") || head.ends_with("\nconnection: close\r\n\r\n"), "{head}");
     }
+    let own = head.windows(9).skip(1).position(|it| it == b"\nHTTP/1.1").map(|at| &head[at + 2..]);
+    drop(stream.write_all(own.unwrap_or(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")).await);
+    drop(stream.shutdown().await);
     drop(stream.read_to_end(&mut Vec::new()).await);
 }

@@ -1,16 +1,15 @@
 //! Opens the outgoing connections of one step, and records their destinations.
 
-use std::collections::BTreeMap;
+use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use hyper::{StatusCode, Uri};
-use hyper_util::client::proxy::matcher::Matcher;
+use http::Uri;
+use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use longshore_protocol::features::Egress;
-use longshore_protocol::observed::HOSTS_MAX;
 use parking_lot::Mutex;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::{OnceCell, Semaphore};
@@ -18,8 +17,13 @@ use tokio::time::{sleep, timeout};
 
 use super::addresses::{EgressConfig, reached_by};
 use super::dns::Unresolved;
-use super::requests::{NoConnection, Target, Upstream, Via};
+use super::proxy::open_tunnel;
+use super::seen::Seen;
 use super::stand_ins::{self, NAMES_MAX, StandIns};
+use super::streams::{Resetting, Stream};
+use super::target::{Target, Traffic, Upstream, Via};
+use super::tls::Tls;
+use super::variables::Operators;
 
 /// The connect timeout, chosen to match how long curl and pip wait.
 const CONNECT_MAX: Duration = Duration::from_secs(30);
@@ -44,6 +48,7 @@ pub(crate) struct Gate {
     wanted: Mutex<Egress>,
     config: EgressConfig,
     proxies: Matcher,
+    tls: Tls,
     /// The addresses of the fleet's hosts, resolved when the first connection is made.
     fleet: OnceCell<Vec<IpAddr>>,
     lookups: Arc<Semaphore>,
@@ -53,33 +58,22 @@ pub(crate) struct Gate {
     seen: Mutex<Seen>,
 }
 
-/// The destinations that the step has asked for, keyed by `name:port`.
-#[derive(Clone, Default)]
-pub(crate) struct Seen {
-    pub(crate) reached: Vec<String>,
-    /// The refused destinations, each with a reason for the step's author.
-    pub(crate) refused: BTreeMap<String, String>,
-}
-
 impl Gate {
     /// Creates the gate that checks and opens a step's outgoing connections. `of_engine` holds the Engine's proxy
-    /// variables, which apply if `config` has none.
-    pub(crate) fn new(wanted: Egress, config: EgressConfig, of_engine: &[(String, String)]) -> Self {
-        let variables = if config.proxies.is_empty() { of_engine } else { &config.proxies };
-        let of = |wanted: &str| {
-            let found = variables.iter().find(|(name, _)| name.eq_ignore_ascii_case(wanted));
-            found.map(|(_, value)| value.clone()).unwrap_or_default()
-        };
-        let proxies =
-            Matcher::builder().all(of("all_proxy")).http(of("http_proxy")).https(of("https_proxy")).no(of("no_proxy"));
-        let proxies = proxies.build();
-        let lookups = Arc::new(Semaphore::new(LOOKUPS_MAX));
+    /// variables, which apply if `config` has none. `authorities` are the operator's CA certificates.
+    pub(crate) fn new(
+        wanted: Egress,
+        config: &EgressConfig,
+        of_engine: &[(String, String)],
+        authorities: &[Vec<u8>],
+    ) -> Self {
         Self {
             wanted: Mutex::new(wanted),
-            config,
-            proxies,
+            config: config.clone(),
+            proxies: Operators::new(config, of_engine).matcher(),
+            tls: Tls::new(authorities),
             fleet: OnceCell::new(),
-            lookups,
+            lookups: Arc::new(Semaphore::new(LOOKUPS_MAX)),
             queries: Semaphore::new(LOOKUPS_MAX / 2),
             stand_ins: Mutex::default(),
             seen: Mutex::default(),
@@ -108,8 +102,8 @@ impl Gate {
         }
         let _turn = timeout(QUERY_WAIT_MAX, self.queries.acquire()).await.map_err(|_| Unresolved::Failed)?;
         // Perhaps only the operator's proxy can resolve the name.
-        let has_proxy = |is_tunnel| self.proxy_for(&Target { host: host.clone(), port: 80, is_tunnel }).is_some();
-        if !(has_proxy(true) || has_proxy(false))
+        let has_proxy = |traffic| self.proxy_for(&Target { host: host.clone(), port: 80, traffic }).is_some();
+        if !(has_proxy(Traffic::Opaque) || has_proxy(Traffic::Http))
             && let Err(error) = self.resolve(&host, 0).await
         {
             return Err(if is_temporary(&error) { Unresolved::Failed } else { Unresolved::NoSuchName });
@@ -119,20 +113,19 @@ impl Gate {
     }
 
     fn refuse_lookup(&self, host: &str, why: &str) -> Unresolved {
-        let refused = &mut self.seen.lock().refused;
-        if refused.len() < HOSTS_MAX {
-            refused.insert(format!("{host}:53"), format!("refused to look up {host}: {why}"));
-        }
+        let error = io::Error::new(io::ErrorKind::PermissionDenied, format!("refused to look up {host}: {why}"));
+        self.seen.lock().note_error(format!("{host}:53"), &error);
         Unresolved::NoSuchName
     }
 
     /// What a step means by connecting to an address.
     pub(super) fn target_at(&self, address: SocketAddr) -> Target {
         let name = if let IpAddr::V4(ip) = address.ip() { self.name_of(ip) } else { None };
-        let plain =
-            Target { host: name.unwrap_or_else(|| address.ip().to_string()), port: address.port(), is_tunnel: false };
+        let host = name.unwrap_or_else(|| address.ip().to_string());
+        let plain = Target { host, port: address.port(), traffic: Traffic::Http };
         // Most proxies refuse a tunnel to port 80, and want to see the requests.
-        Target { is_tunnel: plain.port != 80 || self.proxy_for(&plain).is_none(), ..plain }
+        let is_read = plain.port == 80 && self.proxy_for(&plain).is_some();
+        if is_read { plain } else { Target { traffic: Traffic::Opaque, ..plain } }
     }
 
     fn name_of(&self, address: Ipv4Addr) -> Option<String> {
@@ -150,33 +143,52 @@ impl Gate {
             && self.wanted.lock().allows(host, *port)
     }
 
-    pub(super) async fn connect(&self, target: Target) -> Result<Upstream<TcpStream>, NoConnection> {
+    /// Records why the HTTP proxy has ended a connection, if the reason is a request that it cannot serve.
+    pub(super) fn note_unserved(&self, error: &io::Error) {
+        if error.kind() == io::ErrorKind::Unsupported {
+            self.seen.lock().note_error(error.to_string(), error);
+        }
+    }
+
+    /// Only a connection for [`Traffic::Http`] can end at an upstream proxy.
+    pub(super) async fn connect(&self, target: Target) -> io::Result<Upstream> {
         let late = |_| Err(target.unreachable("no answer in time"));
-        let connected = timeout(CONNECT_MAX, self.judge_and_connect(&target)).await.unwrap_or_else(late);
-        let mut seen = self.seen.lock();
-        let name = target.to_string();
+        let connected = timeout(CONNECT_MAX, self.open(&target)).await.unwrap_or_else(late);
         match &connected {
-            Ok(_) if seen.reached.len() < HOSTS_MAX && !seen.reached.contains(&name) => seen.reached.push(name),
-            Err(NoConnection { status: Some(StatusCode::FORBIDDEN), reason }) if seen.refused.len() < HOSTS_MAX => {
-                seen.refused.insert(name, reason.clone());
-            }
-            Ok(_) | Err(_) => {}
+            Ok(_) => self.seen.lock().note_reached(target.to_string()),
+            Err(error) => self.seen.lock().note_error(target.to_string(), error),
         }
         connected
     }
 
-    async fn judge_and_connect(&self, target: &Target) -> Result<Upstream<TcpStream>, NoConnection> {
+    async fn open(&self, target: &Target) -> io::Result<Upstream> {
+        let Upstream { mut stream, via } = self.judge_and_connect(target).await?;
+        if target.traffic == Traffic::Http {
+            return Ok(Upstream { stream, via });
+        }
+        if let Some(via) = via {
+            stream = open_tunnel(stream, &via, target).await.map_err(|error| proxy_failed(target, &error))?;
+        }
+        self.secure(target, stream).await
+    }
+
+    /// Adds TLS to a connection that ends at the target, if the step has left that to the proxy.
+    pub(super) async fn secure(&self, target: &Target, mut stream: Box<dyn Stream>) -> io::Result<Upstream> {
+        if target.traffic == Traffic::Https {
+            let session = Box::pin(self.tls.connect(&target.host, stream)).await;
+            stream = session.map_err(|error| target.unreachable(format!("the worker's TLS: {error}")))?;
+        }
+        Ok(Upstream { stream, via: None })
+    }
+
+    async fn judge_and_connect(&self, target: &Target) -> io::Result<Upstream> {
         let Target { host, port, .. } = target;
-        let refused = |why: String| NoConnection {
-            status: Some(StatusCode::FORBIDDEN),
-            reason: format!("refused {target}: {why}"),
-        };
         // Check the name before the DNS lookup, because a lookup can leak data to the name's DNS server.
         if !self.wanted.lock().allows(host, *port) {
-            return Err(refused(not_listed(host)));
+            return Err(target.refused(not_listed(host)));
         }
         if self.config.denies(host, *port) {
-            return Err(refused(EXCLUDED.to_owned()));
+            return Err(target.refused(EXCLUDED));
         }
         let mut addresses = Vec::new();
         let mut refusal = None;
@@ -198,9 +210,9 @@ impl Gate {
         // If the connection would go through the operator's proxy, refuse it if any of the host's addresses is
         // forbidden. The proxy resolves the name again, and could pick any of the addresses.
         if let Some(what) = refusal.filter(|_| addresses.is_empty() || proxy.is_some()) {
-            return Err(refused(format!(
-                "it leads to {what}; an operator can list it with `--network-allow {target}`"
-            )));
+            return Err(
+                target.refused(format!("it leads to {what}; an operator can list it with `--network-allow {target}`"))
+            );
         }
         let Some(proxy) = proxy else {
             found.map_err(|error| target.unreachable(error))?;
@@ -210,22 +222,22 @@ impl Gate {
             });
         };
         let uri = proxy.uri();
-        let failed = |why: &dyn std::fmt::Display| target.unreachable(format!("the operator's proxy: {why}"));
         if uri.scheme_str() != Some("http") {
-            return Err(failed(&"only http:// proxies are supported"));
+            return Err(proxy_failed(target, &"only http:// proxies are supported"));
         }
         let name = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-        let addresses = self.resolve(name, uri.port_u16().unwrap_or(80)).await.map_err(|error| failed(&error))?;
-        let stream = first_of(addresses).await.map_err(|error| failed(&error))?;
+        let addresses =
+            self.resolve(name, uri.port_u16().unwrap_or(80)).await.map_err(|error| proxy_failed(target, &error))?;
+        let stream = first_of(addresses).await.map_err(|error| proxy_failed(target, &error))?;
         Ok(Upstream { stream, via: Some(Via { authorization: proxy.basic_auth().cloned() }) })
     }
 
-    fn proxy_for(&self, target: &Target) -> Option<hyper_util::client::proxy::matcher::Intercept> {
-        let scheme = if target.is_tunnel { "https" } else { "http" };
+    fn proxy_for(&self, target: &Target) -> Option<Intercept> {
+        let scheme = if target.traffic == Traffic::Http { "http" } else { "https" };
         self.proxies.intercept(&format!("{scheme}://{target}").parse::<Uri>().ok()?)
     }
 
-    async fn resolve(&self, host: &str, port: u16) -> std::io::Result<Vec<SocketAddr>> {
+    async fn resolve(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
         let turn = Arc::clone(&self.lookups).acquire_owned().await;
         let name = (host.to_owned(), port);
         // The permit is held until the lookup ends, even if the step is no longer waiting for it.
@@ -258,7 +270,7 @@ fn is_of_this_host(address: IpAddr) -> bool {
     UdpSocket::bind((address, 0)).is_ok_and(|socket| socket.connect((address, 9)).is_ok())
 }
 
-async fn first_of(addresses: Vec<SocketAddr>) -> std::io::Result<TcpStream> {
+async fn first_of(addresses: Vec<SocketAddr>) -> io::Result<Box<dyn Stream>> {
     let try_one = async |(turn, address)| {
         if turn > 0 {
             sleep(NEXT_ADDRESS * turn).await;
@@ -267,10 +279,10 @@ async fn first_of(addresses: Vec<SocketAddr>) -> std::io::Result<TcpStream> {
         stream.set_nodelay(true).map(|()| stream)
     };
     let mut tries: FuturesUnordered<_> = (0_u32..).zip(addresses).map(try_one).collect();
-    let mut last = std::io::Error::other("it has no address");
+    let mut last = io::Error::other("it has no address");
     while let Some(tried) = tries.next().await {
         match tried {
-            Ok(stream) => return Ok(stream),
+            Ok(stream) => return Ok(Box::new(Resetting::new(stream)?)),
             Err(error) => last = error,
         }
     }
@@ -279,8 +291,12 @@ async fn first_of(addresses: Vec<SocketAddr>) -> std::io::Result<TcpStream> {
 
 /// Whether `getaddrinfo` has said `EAI_AGAIN` or met a system error. The standard library keeps only the text of the
 /// former, which is glibc's or musl's.
-fn is_temporary(error: &std::io::Error) -> bool {
+fn is_temporary(error: &io::Error) -> bool {
     error.raw_os_error().is_some() || ["Temporary failure", "Try again"].iter().any(|it| error.to_string().contains(it))
+}
+
+fn proxy_failed(target: &Target, why: &dyn std::fmt::Display) -> io::Error {
+    target.unreachable(format!("the operator's proxy: {why}"))
 }
 
 fn not_listed(host: &str) -> String {
@@ -294,7 +310,7 @@ mod tests {
     #[tokio::test]
     async fn the_addresses_of_broker_and_coordinator_are_ours() {
         let config = EgressConfig { fleet: vec!["192.0.2.7".to_owned()], ..EgressConfig::default() };
-        let gate = Gate::new(Egress::Internet, config, &[]);
+        let gate = Gate::new(Egress::Internet, &config, &[], &[]);
         for (address, is_ours) in [("192.0.2.7:5672", true), ("[::ffff:192.0.2.7]:80", true), ("192.0.2.8:80", false)] {
             assert_eq!(gate.is_ours(address.parse().unwrap()).await, is_ours, "{address}");
         }

@@ -9,15 +9,18 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use longshore_engine::{Connections, ContainerName, Engine, EngineError, Inward, Routed};
 use longshore_protocol::features::Egress;
+use longshore_supervisor::network::frames::GREETING;
+use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::task::{JoinSet, unconstrained, yield_now};
 use tokio::time::{sleep, timeout};
 use tokio_util::task::TaskTracker;
 
-use super::addresses::EgressConfig;
-use super::gate::{Gate, Seen};
-use super::requests::{self, NoConnection, Stream, Target, Upstream};
-use super::{dns, routed};
+use super::gate::Gate;
+use super::seen::Seen;
+use super::target::{Target, Upstream};
+use super::{dns, framed, proxy, routed};
+use crate::config::Config;
 
 /// The maximum number of open connections per step. Further connections wait.
 const CONNECTIONS_MAX: usize = 256;
@@ -46,11 +49,11 @@ impl Server {
         engine: &impl Engine,
         container: &ContainerName,
         wanted: Egress,
-        config: &EgressConfig,
+        config: &Config,
     ) -> Result<Box<Self>, EngineError> {
         Ok(Box::new(Self {
             listeners: engine.connections(container).await?,
-            gate: Arc::new(Gate::new(wanted, config.clone(), &engine.proxies())),
+            gate: Arc::new(Gate::new(wanted, &config.egress, &engine.proxies(), &config.ca_certificates)),
             connections: JoinSet::new(),
             queries: JoinSet::new(),
             uploads: TaskTracker::new(),
@@ -116,10 +119,9 @@ impl Server {
     }
 
     fn proxy(&mut self, step: UnixStream) {
-        let gate = Arc::clone(&self.gate);
-        let inward = Arc::clone(&self.listeners.inward);
-        let connect = move |target| connect_for_proxy(Arc::clone(&gate), Arc::clone(&inward), target);
-        self.connections.spawn(requests::serve(step, None, connect));
+        let served = serve_proxy(step, Arc::clone(&self.gate), Arc::clone(&self.listeners.inward));
+        // The step sees an error as a reset of its connection.
+        self.connections.spawn(served.map(drop));
     }
 
     fn forward(&mut self, step: TcpStream) {
@@ -133,24 +135,23 @@ impl Server {
     }
 }
 
+async fn serve_proxy(step: UnixStream, gate: Arc<Gate>, inward: Arc<dyn Inward>) -> io::Result<()> {
+    let mut step = BufReader::new(step);
+    let has_frames = step.fill_buf().await?.first() == Some(&GREETING);
+    step.consume(has_frames.into());
+    let connect = |target| connect_for_proxy(&gate, &*inward, has_frames, target);
+    let served = proxy::serve(framed::connection(step, has_frames), None, connect).await;
+    served.inspect_err(|error| gate.note_unserved(error))
+}
+
 /// A program that obeys the proxy variables asks the proxy even for servers in its own container.
-async fn connect_for_proxy(
-    gate: Arc<Gate>,
-    inward: Arc<dyn Inward>,
-    target: Target,
-) -> Result<Upstream<Box<dyn Stream>>, NoConnection> {
-    if !gate.opens_hosts_loopback(&target) {
-        let own = inward.connect(target.host.clone(), target.port).await;
-        let failed = |error: io::Error| match error.kind() {
-            io::ErrorKind::ConnectionRefused => NoConnection { status: None, reason: error.to_string() },
-            _ => target.unreachable(error),
-        };
-        if let Some(stream) = own.map_err(failed)? {
-            return Ok(Upstream { stream: Box::new(stream), via: None });
-        }
+async fn connect_for_proxy(gate: &Gate, inward: &dyn Inward, has_frames: bool, target: Target) -> io::Result<Upstream> {
+    if !gate.opens_hosts_loopback(&target)
+        && let Some(own) = inward.connect(target.host.clone(), target.port).await?
+    {
+        return gate.secure(&target, framed::connection(own, has_frames)).await;
     }
-    let Upstream { stream, via } = gate.connect(target).await?;
-    Ok(Upstream { stream: Box::new(stream), via })
+    gate.connect(target).await
 }
 
 async fn accept(routed: Option<&Routed>) -> io::Result<TcpStream> {

@@ -87,7 +87,7 @@ async fn open_network<E: Engine>(context: &Context<E>, sandbox: &Served) -> Resu
     if !*lacks_network {
         return Ok(());
     }
-    let server = Server::open(&context.engine, &sandbox.container, Egress::Allow(Vec::new()), &context.config.egress);
+    let server = Server::open(&context.engine, &sandbox.container, Egress::Allow(Vec::new()), &context.config);
     let server = server.await.map_err(|error| Failure::of("the sandbox's network", io::Error::other(error)))?;
     if let Some(why) = server.why_unrouted() {
         return Err(Cause::Invalid.because(format!("this sandbox cannot get a network after its start, because {why}")));

@@ -6,7 +6,7 @@ use longshore_protocol::job::StepSpec;
 use longshore_protocol::{InfraStage, Outcome};
 use longshore_supervisor::mask::Masker;
 
-use crate::egress::{Seen, Server};
+use crate::egress::{Seen, Server, direct_hosts};
 use crate::state::context::Context;
 use crate::step::task::{End, Task};
 
@@ -37,7 +37,7 @@ pub(in crate::step) async fn open<E: Engine>(
     task: &mut Task,
 ) -> Result<Option<Box<Server>>, End> {
     let Some(wanted) = own_egress(&task.job.spec).cloned() else { return Ok(None) };
-    let server = Box::pin(Server::open(&context.engine, task.workspace.container(), wanted, &context.config.egress));
+    let server = Box::pin(Server::open(&context.engine, task.workspace.container(), wanted, &context.config));
     let failed = |error| End { may_still_run: true, ..End::infra(InfraStage::Exec, format!("its network: {error}")) };
     let server = server.await.map_err(failed)?;
     task.why_unrouted = server.why_unrouted();
@@ -70,6 +70,9 @@ pub(super) async fn note_hosts(task: &mut Task, seen: Seen) {
     let new: Vec<_> =
         seen.reached.iter().map(|host| mask(host)).filter(|it| !task.observed.reached.contains(it)).collect();
     task.observed.reached.extend(new);
+    for reason in seen.failed.values() {
+        task.note(&mask(reason)).await;
+    }
     for (host, reason) in seen.refused {
         task.observed.refused.push(mask(&host));
         task.note(&mask(&reason)).await;
@@ -80,9 +83,7 @@ pub(super) async fn note_hosts(task: &mut Task, seen: Seen) {
 /// variables, because the step cannot reach any other proxy.
 pub(super) fn give<E: Engine>(context: &Context<E>, mut command: CommandSpec, task: &Task) -> CommandSpec {
     let spec = &task.job.spec;
-    if own_egress(spec).is_none() {
-        return command;
-    }
+    let Some(wanted) = own_egress(spec) else { return command };
     command.provided.proxy = true;
     // The proxy cannot reach a step's own containers or a sandbox's services, and no released pipeline has those.
     if task.why_unrouted.is_none() && (spec.features.has_docker() || !spec.features.members().is_empty()) {
@@ -90,8 +91,12 @@ pub(super) fn give<E: Engine>(context: &Context<E>, mut command: CommandSpec, ta
         return command;
     }
     let proxy = format!("http://127.0.0.1:{PROXY_PORT}");
-    let services = spec.features.services.iter().map(|service| service.name.as_str());
-    let direct = ["localhost", "127.0.0.1", "::1", "0.0.0.0"].into_iter().chain(services).collect::<Vec<_>>().join(",");
+    let mut direct = Vec::from(["localhost", "127.0.0.1", "::1", "0.0.0.0"].map(str::to_owned));
+    direct.extend(spec.features.services.iter().map(|service| service.name.clone()));
+    if task.why_unrouted.is_none() {
+        direct.extend(direct_hosts(wanted, &context.config.egress, &context.engine.proxies()));
+    }
+    let direct = direct.join(",");
     for (name, value) in [("http_proxy", &proxy), ("https_proxy", &proxy), ("all_proxy", &proxy), ("no_proxy", &direct)]
     {
         command.env.extend([name.to_owned(), name.to_uppercase()].map(|name| (name, value.clone())));

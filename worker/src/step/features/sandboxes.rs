@@ -76,7 +76,7 @@ async fn open_service<E: Engine>(
     let container = task.workspace.container().member(&member.name);
     let running = members::start(context, task, member).await?;
     let server = match task.job.spec.features.egress.clone().filter(|_| !member.is_offline) {
-        Some(wanted) => Some(Server::open(&context.engine, &container, wanted, &context.config.egress).await?),
+        Some(wanted) => Some(Server::open(&context.engine, &container, wanted, &context.config).await?),
         None => None,
     };
     if let Some(why) = server.as_ref().and_then(|server| server.why_unrouted()) {
