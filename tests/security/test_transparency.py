@@ -118,12 +118,15 @@ def commands(world, client):
         scheme = origin.split(":")[0]
         urls |= {f"{scheme} {name}": f"{origin}/{name}" for name in answers.FIXED}
         urls |= {f"{scheme} {name}": f"{scheme}://{host}/whole" for name, host in UNREACHABLE.items()}
-    for number in range(GENERATED):
-        world.script(f"{client}-{number}", answers.generated(draw))
-        urls[f"generated {number}"] = f"{draw.choice([HTTP, HTTP, HTTPS])}/{client}-{number}"
+    served = answers.FIXED | {f"{client}-{number}": answers.generated(draw) for number in range(GENERATED)}
+    for name in [name for name in served if name not in answers.FIXED]:
+        world.script(name, served[name])
+        urls[name] = f"{draw.choice([HTTP, HTTP, HTTPS])}/{name}"
     if client == "BusyBox":
-        # Its own TLS cannot talk to these servers, so the bridge has no result to compare with.
-        urls = {name: url for name, url in urls.items() if "https" not in url}
+        # The bridge has no result to compare with. BusyBox's own TLS cannot talk to these servers, and it overlooks a
+        # reset that arrives together with the last bytes.
+        racy = {name for name, actions in served.items() if actions[-1] == "reset" and len(actions) > 1}
+        urls = {name: url for name, url in urls.items() if "https" not in url and url.split("/")[3] not in racy}
     scripts = {name: f"{command} {url}/{answers.WHEEL} {impatient * ('silent' in name)}" for name, url in urls.items()}
     return scripts | REQUESTS.get(client, {})
 

@@ -29,8 +29,10 @@ impl Reset {
         let socket = SockRef::from(socket);
         // Setting these options fails only if the connection is gone.
         let _ = socket.set_linger(Some(Duration::ZERO));
-        let is_inexact = has_sent && socket.set_tcp_notsent_lowat(1).is_err();
-        if is_inexact && socket.set_send_buffer_size(1).is_ok() { Self::SendingMost } else { Self::Sending }
+        // gVisor accepts this option and ignores it, so it is read back.
+        let is_exact =
+            socket.set_tcp_notsent_lowat(1).and_then(|()| socket.tcp_notsent_lowat()).is_ok_and(|it| it == 1);
+        if has_sent && !is_exact && socket.set_send_buffer_size(1).is_ok() { Self::SendingMost } else { Self::Sending }
     }
 
     /// The descriptor and the event to poll for.
