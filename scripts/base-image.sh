@@ -20,7 +20,7 @@
 #   base-image.sh no-grafana TAG    a placeholder that passes Grafana's health check
 #   base-image.sh git TAG           this machine's glibc, git and ssh
 #   base-image.sh rust TAG          debian-cc with this machine's Rust and our crates
-#   base-image.sh with-python TAG, with-node TAG, with-rust TAG, with-go TAG
+#   base-image.sh with-python TAG, with-node TAG, with-rust TAG, with-go TAG, with-maven TAG, with-gradle TAG, with-cmake TAG
 #                                   this machine's tools of one language, like the language's official image
 #   base-image.sh test              the images of the tests: longshore-test/*
 set -euo pipefail
@@ -173,7 +173,12 @@ case ${1:-} in
     registry) host_image registry "${2:?a tag}" 'ENTRYPOINT ["entrypoint"]' ;;
     prometheus) host_image prometheus "${2:?a tag}" 'USER nobody' 'ENTRYPOINT ["entrypoint"]' ;;
     no-grafana) host_image no_grafana "${2:?a tag}" 'USER 472' 'ENTRYPOINT ["entrypoint"]' ;;
-    with-python | with-node | with-rust | with-go) host_image "${1/-/_}" "${2:?a tag}" ;;
+    # The official images set these variables too, except for GOCACHE.
+    with-python | with-node | with-cmake) host_image "${1/-/_}" "${2:?a tag}" ;;
+    with-rust) host_image with_rust "${2:?a tag}" 'ENV CARGO_HOME=/usr/local/cargo' ;;
+    with-go) host_image with_go "${2:?a tag}" 'ENV GOPATH=/go GOTOOLCHAIN=local GOCACHE=/var/cache/go' ;;
+    with-maven) host_image with_maven "${2:?a tag}" 'ENV JAVA_HOME=/usr/lib/java-home MAVEN_CONFIG=/root/.m2' ;;
+    with-gradle) host_image with_gradle "${2:?a tag}" 'ENV JAVA_HOME=/usr/lib/java-home' 'VOLUME /home/gradle/.gradle' ;;
     git) host_image git "${2:?a tag}" ;;
     rust)
         debian_files

@@ -14,7 +14,8 @@
 #   setup.sh security
 #                    what demo needs, gVisor, the tools that fetch packages, and the Python packages of tests/security
 #   setup.sh init-packages
-#                    pytest, uv, Poetry, pnpm and Yarn, which the long form of tests/init serves from its own index
+#                    what the long form of tests/init needs: a JDK, CMake and Gradle, and for its own index, package
+#                    managers and real projects with their dependencies. Needs micromamba
 #   setup.sh sandboxes
 #                    what demo needs, what the image `base` is made of, and the Python packages of tests/sandboxes
 #   setup.sh harnesses
@@ -63,6 +64,7 @@ crane_built_version=0.21.6 # of conda-forge
 pg8000_version=1.31.8 # as in examples/ci.yaml
 human_eval_version=1.0.3 # as in examples/batch/fetch.py
 gitea_version=1.25.5
+gradle_version=8.11.1
 gitea_runner_version=v1.0.9-0.20260731160927-34bfa1915022
 github_runner_version=2.324
 kubernetes_version=1.34.3
@@ -404,7 +406,7 @@ download_ci_packages() {
 # The steps of tests/init have no Internet. Their Python is Debian's, so the wheels are for that version.
 download_init_packages() {
     local dir=$cache/init-packages version
-    local -a wheels=(pytest==9.2.0 setuptools==80.9.0 pip==25.2 uv==0.9.5 poetry==2.2.1)
+    local -a wheels=(pytest==9.2.0 setuptools==80.9.0 pip==25.2 uv==0.9.5 poetry==2.2.1 tox==4.30.3 wheel==0.45.1)
     wheels+=(colorama==0.4.6) # uv also locks what pytest needs on Windows
     local -a tarballs=(pnpm@10.18.3 yarn@1.22.22 @yarnpkg/cli-dist@4.10.3)
     if [ "$(cat "$dir/wanted" 2>/dev/null)" = "${wheels[*]} ${tarballs[*]}" ]; then return; fi
@@ -415,6 +417,14 @@ download_init_packages() {
         --python-version "$version" "${wheels[@]}"
     npm pack --silent --pack-destination "$dir" "${tarballs[@]}" >/dev/null
     echo "${wheels[*]} ${tarballs[*]}" >"$dir/wanted"
+}
+
+# Debian's Gradle is too old for today's builds.
+install_gradle() {
+    if [ -d "$cache/gradle/share/gradle-$gradle_version" ]; then return; fi
+    have micromamba || die "needs micromamba, to install Gradle from conda-forge"
+    say "installing Gradle $gradle_version from conda-forge into $cache/gradle"
+    micromamba create --quiet --yes --no-deps --prefix "$cache/gradle" --channel conda-forge "gradle=$gradle_version" >/dev/null
 }
 
 # Downloads what the benchmark's steps unpack and test (tests/bench/packages.rs). Django needs the last two wheels. The
@@ -583,7 +593,14 @@ case ${1:-} in
         # shellcheck disable=SC2046
         install_packages $(echo 'have g++ | g++' | missing_packages)
         ;;
-    init-packages) download_init_packages ;;
+    init-packages)
+        # shellcheck disable=SC2046
+        install_packages $(printf '%s\n' 'have javac | default-jdk-headless' 'ls /usr/bin/cmake | cmake' \
+            'ls /usr/include/python3*/Python.h | python3-dev' | missing_packages)
+        install_gradle
+        download_init_packages
+        "$cache/security/bin/python" -B "$root/tests/init/download.py" "$cache/init-projects" "$(debian_mirror)"
+        ;;
     human-eval) install_human_eval all ;;
     data-libraries) install_python_packages scores libraries ;;
     package) install_cargo_deb ;;

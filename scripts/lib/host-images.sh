@@ -98,17 +98,46 @@ docker_clients_rootfs() {
 
 # ---- the images that `longshore init` names ------------------------------------------
 
+# copy_packages ROOT PACKAGE...: copies the files of installed Debian packages into ROOT, without their manuals.
+copy_packages() {
+    local to=$1
+    shift
+    dpkg --listfiles "$@" | sed -E 's,^/(s?bin|lib)/,/usr/\1/,' |
+        grep -E '^/usr/(bin|include|lib|libexec|share/cmake[^/]*)/' | grep -vE '/gconv/|san\.a$|/lto1$|/lto-dump' |
+        tar --no-recursion --ignore-failed-read -cf - -T - 2>/dev/null | tar -C "$to" -xf -
+}
+
+# The official images are Debian or Ubuntu, whose shell and tools differ from those of busybox.
+debian_tools() {
+    copy_packages "$1" bash coreutils dash findutils grep mawk sed
+    ln -sf mawk "$1/usr/bin/awk"
+    install /usr/sbin/useradd "$1/usr/bin/useradd"
+}
+
+c_compiler() {
+    local major triple
+    major=$(gcc -dumpversion) triple=$(gcc -dumpmachine)
+    # shellcheck disable=SC2046  # newer Debians have more of these packages
+    copy_packages "$1" make libc6 lib{c6,crypt}-dev libgcc-{s1,"$major-dev"} linux-libc-dev binutils{,-"${triple/_/-}"} \
+        $(dpkg-query --show --showformat '${db:Status-Status} ${Package}\n' {gcc,cpp}{,"-$major"}{,"-${triple/_/-}"} \
+            2>/dev/null | sed -n 's/^installed //p')
+    ln -sf gcc "$1/usr/bin/cc"
+}
+
 with_python_rootfs() {
     python_rootfs "$1"
+    debian_tools "$1"
+    c_compiler "$1"
     # `python -m venv` installs pip from these wheels.
-    copy "$1" /usr/share/python-wheels
-    # uv finds out which C library the system has from a shell that is not static.
-    install /bin/dash "$1/usr/bin/dash"
-    # Compiled wheels may need these libraries.
-    cp --parents -L /usr/lib/*-linux-gnu/lib{gcc_s,dl,pthread,rt,util}.so.[0-9] "$1"
+    copy "$1" /usr/share/python-wheels /usr/include/python3* /usr/include/*/python3*
 }
 
 with_node_rootfs() {
+    debian_tools "$1"
+    node_rootfs "$1"
+}
+
+node_rootfs() {
     local to=$1 npm
     npm=$(dirname "$(dirname "$(realpath "$(command -v npm)")")")
     install -D "$(realpath "$(command -v node)")" "$to/usr/bin/node"
@@ -123,19 +152,54 @@ with_rust_rootfs() {
     sysroot=$(rustc --print sysroot)
     install -D -t "$to/usr/local/bin" "$sysroot"/bin/{cargo,rustc,rustdoc}
     tar -C "$sysroot" --exclude=lib/rustlib/src -cf - lib | tar -C "$to/usr/local" -xf -
-    # rustc links through cc, which needs no compiler for that.
-    install "$(realpath /usr/bin/cc)" "$to/usr/bin/cc"
-    install "$(realpath /usr/bin/ld)" "$to/usr/bin/ld"
-    copy "$to" /usr/lib/gcc/*/*/{collect2,crt*.o,libgcc*,liblto_plugin.so,lto-wrapper} \
-        /usr/lib/*-linux-gnu/{*crt[1in].o,lib{c,m}.so,libmvec.so.1,lib{c_nonshared,dl,pthread,rt,util}.a}
+    debian_tools "$to"
+    c_compiler "$to"
+    install -d -m 777 "$to/usr/local/cargo"
 }
 
 with_go_rootfs() {
-    local to=$1
-    mkdir -p "$to/usr/local/go"
+    local to=$1 std=$cache/go-std
+    mkdir -p "$to"/usr/local/go "$to/var/cache" "$std"
     tar -C "$(go env GOROOT)" --dereference --exclude=./test --exclude=./api --exclude=./src/cmd --exclude=testdata \
         --exclude='*_test.go' -cf - . | tar -C "$to/usr/local/go" -xf -
     script "$to" go <<<'exec /usr/local/go/bin/go "$@"'
+    debian_tools "$to"
+    c_compiler "$to"
+    install -d -m 1777 "$to/go"
+    # The official image has no compiled standard library. This one has, which saves a minute in each test.
+    { echo 'package std'; go list -f '{{if .GoFiles}}import _ "{{.ImportPath}}"{{end}}' std | grep -vE 'internal|vendor'; } \
+        >"$std/std_test.go"
+    (cd "$std" && GOCACHE=$std/cache go test -exec true std_test.go >/dev/null)
+    cp -r "$std/cache" "$to/var/cache/go"
+    chmod -R a+rwX "$to/var/cache/go"
+}
+
+java_files() {
+    local to=$1 java
+    java=$(dirname "$(dirname "$(realpath /usr/bin/javac)")")
+    debian_tools "$to"
+    copy "$to" "$java"/{bin,conf,lib,release} /etc/java-*
+    ln -s "$java" "$to/usr/lib/java-home"
+    ln -s "$java"/bin/java{,c} "$to/usr/bin/"
+}
+
+with_maven_rootfs() {
+    java_files "$1"
+    copy "$1" /etc/maven /usr/share/{java,maven}
+    ln -s /usr/share/maven/bin/mvn "$1/usr/bin/"
+}
+
+with_gradle_rootfs() {
+    java_files "$1"
+    mkdir "$1/opt"
+    cp -rL "$cache"/gradle/share/gradle-* "$1/opt/gradle"
+    ln -s /opt/gradle/bin/gradle "$1/usr/bin/"
+}
+
+with_cmake_rootfs() {
+    debian_tools "$1"
+    c_compiler "$1"
+    copy_packages "$1" cmake cmake-data
 }
 
 # ---- the images of compose.yaml and Dockerfile ---------------------------------------
@@ -230,7 +294,7 @@ END
 tools_rootfs() {
     local to=$1
     python_rootfs "$to"
-    with_node_rootfs "$to"
+    node_rootfs "$to"
     copy "$to" /usr/bin/{curl,git,apt-get,dpkg} /usr/lib/git-core/git-remote-http{,s} /usr/lib/apt/methods /usr/share/dpkg
     install -D "$(rustup which cargo 2>/dev/null || command -v cargo)" "$to/usr/bin/cargo"
     mkdir -p "$to"/etc/apt/{apt.conf.d,preferences.d} "$to"/var/{lib/{apt/lists/partial,dpkg},cache/apt/archives/partial}

@@ -5,21 +5,42 @@ import json
 import os
 import re
 import subprocess
+import sys
+import tempfile
+from pathlib import Path
 
 import indexes
 import pytest
-from harness import Ended, Longshore, docker, host_image
+from harness import ENGINE, Ended, Longshore, docker, host_image
 from network import World
+from releases import JAVA_OPTIONS
 
-# The names that `init` writes for the projects of this suite.
-IMAGES = {"python": "python:3.11", "node": "node:24", "rust": "rust:1", "go": "golang:1"}
+PORT = 8080
 # The index's address for steps with `network: internet`.
-PUBLIC_URL = "http://packages.test/public"
+PUBLIC_URL = f"http://packages.test:{PORT}/public"
+
+# Points the tools that have no variable for it at the public address of the index.
+IMAGE_SETTINGS = {
+    "rust": f"""echo 'source.crates-io.replace-with = "public"
+source.public.registry = "sparse+{PUBLIC_URL}/cargo/"' >$CARGO_HOME/config.toml""",
+    "maven": f"""echo '<settings><mirrors><mirror><id>central</id><mirrorOf>*</mirrorOf><url>{PUBLIC_URL}/maven</url>
+</mirror></mirrors></settings>' >/etc/maven/settings.xml""",
+    # Makes Go name the packages that it compiles, as cargo does. Go would cache and repeat a tool's own output.
+    "go": """echo '#!/bin/sh
+case $1$2 in */compile-o) echo "Compiling $TOOLEXEC_IMPORTPATH" >>/proc/$PPID/fd/2; esac
+exec "$@"' >/usr/bin/announce; chmod +x /usr/bin/announce""",
+}
+
+IMAGE_VARIABLES = {
+    "PIP_COMPILE": "0",  # without bytecode, pip installs faster
+    "JAVA_TOOL_OPTIONS": JAVA_OPTIONS,
+    "GOFLAGS": "-toolexec=/usr/bin/announce",
+}
 
 
 @pytest.fixture(scope="session")
 def world(tmp_path_factory):
-    """The servers of tests/security, which are also plugged into the Docker Engine's bridge as a private index."""
+    """The network of tests/security with our index, which is also plugged into the Docker Engine's bridge."""
     own = World(tmp_path_factory.mktemp("world"))
     (bridge,) = json.loads(subprocess.check_output(["ip", "-json", "address", "show", "type", "bridge"]))
     address = bridge["addr_info"][0]["local"].removesuffix(".1") + ".2"
@@ -27,11 +48,15 @@ def world(tmp_path_factory):
     script += f"; ip address add {address}/24 dev private; ip link set private up"
     subprocess.run([*own.enter_far, "sh", "-ec", script], check=True)
     subprocess.run(["ip", "link", "set", "packages", "master", bridge["ifname"], "up"], check=True)
-    own.private_url = f"http://{address}/private"
+    own.private_address, own.private_url = address, f"http://{address}:{PORT}/private"
     indexes.publish(own.folder / "files/private", own.private_url)
     indexes.publish(own.folder / "files/public", PUBLIC_URL)
+    command = [*own.enter_far, sys.executable, Path(__file__).with_name("server.py"), own.folder, str(PORT)]
+    server = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+    assert server.stdout.readline() == "ready\n"
     yield own
-    for process in own.processes:
+    subprocess.run(["ip", "link", "delete", "packages"], check=True)
+    for process in [server, *own.processes]:
         process.communicate()
 
 
@@ -51,20 +76,21 @@ def env_flags(variables):
     return [f"--env={name}={value}" for name, value in variables.items()]
 
 
-@functools.cache
+def derived_image(tag, base, script, *flags):
+    """Runs a script in an image, and returns the result. The Engine keeps it for the other tests."""
+    if not docker("images", "--quiet", tag):
+        name = tag.split("/")[-1]
+        docker("run", "--name", name, *flags, base(), "sh", "-ec", script)
+        docker("commit", name, tag)
+        docker("rm", "--volumes", name)
+    return tag
+
+
 def image_of(language):
     """Stands in for the official image. Its tools use the public address of the index unless told otherwise."""
-    # Without bytecode, pip installs faster.
-    variables = env_flags(index_variables(PUBLIC_URL) | {"PIP_COMPILE": "0"})
-    cargo = f'source.crates-io.replace-with = "public"\nsource.public.registry = "sparse+{PUBLIC_URL}/cargo/"'
-    script = f"mkdir /root/.cargo; echo '{cargo}' >/root/.cargo/config.toml"
-    if language == "go":
-        # Compile the standard library here, instead of in every installation.
-        script += "; mkdir /tmp/a; cd /tmp/a; go mod init a; echo 'package a' >a_test.go; go test"
-    docker("run", "--name", language, *variables, host_image(f"with-{language}"), "sh", "-ec", script)
-    docker("commit", language, IMAGES[language])
-    docker("rm", language)
-    return IMAGES[language]
+    variables = env_flags(index_variables(PUBLIC_URL) | IMAGE_VARIABLES)
+    base = functools.partial(host_image, f"with-{language}")
+    return derived_image(f"longshore-test/init-{language}", base, IMAGE_SETTINGS.get(language, ":"), *variables)
 
 
 class User(Longshore):
@@ -80,11 +106,37 @@ class User(Longshore):
     def check_out(self, project, private_index=True):
         self.project, self.image = project, image_of(project.language)
         self.write(".", {name: text.replace("INDEX", self.world.private_url) for name, text in project.files.items()})
-        subprocess.run(["git", "init", "--quiet"], cwd=self.home, check=True)
+        self.git("init", "--quiet")
         if private_index:
             self.env |= index_variables(self.world.private_url)
             self.lock()
         self.write(".", project.leftovers)
+
+    def git(self, *arguments):
+        command = ["git", "-c", "user.name=a", "-c", "user.email=a@packages.test", *arguments]
+        return subprocess.run(command, cwd=self.home, check=True, stdout=subprocess.PIPE, text=True).stdout
+
+    def init(self, *languages):
+        """Runs `longshore init`, and gives the names of the official images to the stand-ins of these languages."""
+        written = json.loads(self.ok("--output", "json", "init").splitlines()[-1])
+        for language, name in zip(languages or [self.project.language], written["images"], strict=True):
+            docker("tag", image_of(language), name)
+
+    def passes_in_plain_docker(self, language, commands, tools=""):
+        """Runs commands in a fresh clone of the last commit, as an ordinary user who reaches the same index."""
+        host = f"--add-host=packages.test:{self.world.private_address}"
+        image = image_of(language)
+        if tools:
+            image = derived_image(f"{image}-tools", functools.partial(image_of, language), tools, host)
+        with tempfile.TemporaryDirectory(dir=self.home.parent) as clone:
+            self.git("clone", "--quiet", "--no-hardlinks", ".", clone)
+            subprocess.run(["chown", "-hR", "1000:1000", clone], check=True)
+            flags = ["--rm", host, "--user=tester", "--env=CI=true", f"--volume={clone}:/src", "--workdir=/src"]
+            command = ["docker", "--host", ENGINE, "run", *flags, image, "sh", "-ec", commands]
+            done = subprocess.run(command, check=False, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+        self.docker_output = done.stdout.decode(errors="replace")
+        assert done.returncode != 125, self.docker_output  # Docker's own failure
+        return done.returncode == 0
 
     def lock(self):
         if self.project.lock:
@@ -104,22 +156,35 @@ class User(Longshore):
     def set_fee(self, fee, name=None):
         self.edit(name or self.project.source, r"(FEE(: u32)? = )\d+", rf"\g<1>{fee}")
 
-    def run(self):
-        (self.world.folder / "requests").write_text("")
+    def run(self, prints=True):
+        log = self.world.folder / "downloads"
+        log.write_text("")
         code, text = self.call("run")
-        print(text[-6000:])
-        return Run(code, self.ended(text, token=None), self.world.requests().splitlines())
+        if prints:
+            print(text[-6000:])
+        assert code in (0, 1), text
+        return Run(code, self.ended(text, token=None), log.read_text().splitlines())
 
 
 class Run:
-    def __init__(self, code: int, ended: Ended, requests: list):
-        self.code, self.ended, self.requests = code, ended, requests
-        self.is_cached = ended.steps["install"].get("cached", False)
+    def __init__(self, code: int, ended: Ended, downloads: list):
+        self.code, self.ended, self.downloads = code, ended, downloads
+        self.is_cached = all(step.get("cached") for name, step in ended.steps.items() if not name.startswith("test"))
+        self.test_log = "\n".join(re.findall(r"^test\S* +\|(.*)", ended.text, re.MULTILINE))
         # The total that the project's test has printed.
-        self.total = next(map(int, re.findall(r"^test +\|.*total (\d+)", ended.text, re.MULTILINE)), None)
+        self.total = next(map(int, re.findall(r"total (\d+)", self.test_log)), None)
+        # The crates and Go packages that the tests had to compile, except for the project's own crates.
+        self.compiled = re.findall(r"Compiling (\S+)(?: v\S+)?$", self.test_log, re.MULTILINE)
+
+    def __repr__(self):
+        return f"Run(cached={self.is_cached}, downloads={self.downloads}, compiled={self.compiled})"
 
     def has_fetched(self, package):
-        return any(package in request for request in self.requests)
+        return any(package in path for path in self.downloads)
+
+    def has_reused(self, package):
+        """Whether the run has downloaded no package at all, and has not compiled this one."""
+        return self.is_cached and not self.downloads and not any(package in name for name in self.compiled)
 
 
 @pytest.fixture

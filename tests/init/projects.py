@@ -17,12 +17,15 @@ class Project:
     manifest: str
     # The command by which the project's author updates the lock file. It runs in the language's image.
     lock: str = ""
-    # What the author's earlier commands have left in the work tree, and Git ignores.
+    # What the author's earlier commands have left in the work tree, and Git may or may not ignore.
     leftovers: dict = field(default_factory=dict)
 
     def but(self, files, without=(), **changes):
         kept = {name: text for name, text in self.files.items() if name not in without}
         return replace(self, files=kept | files, **changes)
+
+    def files_in(self, directory):
+        return {f"{directory}/{name}": text for name, text in self.files.items()}
 
 
 PYPROJECT = """\
@@ -63,6 +66,24 @@ REQUIREMENTS = PIP.but(
         "requirements.txt": "prices==1.0.0  # the tax\r\n.\r\n",
     },
     manifest="requirements.txt",
+)
+
+SETUP_PY = PIP.but(
+    {
+        "setup.py": 'from setuptools import setup\n\nNEEDS = ["prices==1.0.0"]\nopen("src/shop/fee.py").close()\n'
+        'setup(name="shop", install_requires=NEEDS, extras_require={"test": ["pytest"]})\n'
+    },
+    without=["pyproject.toml"],
+)
+
+SETUP_CFG = PIP.but(
+    {
+        "pyproject.toml": '[build-system]\nrequires = ["setuptools"]\nbuild-backend = "setuptools.build_meta"\n',
+        "setup.cfg": "[metadata]\nname = shop\nversion = attr: shop.fee.FEE\nlong_description = file: README\n"
+        "[options]\npackage_dir =\n  =src\npackages = find:\ninstall_requires =\n  prices==1.0.0\n"
+        "[options.packages.find]\nwhere = src\n[options.extras_require]\ntest = pytest\n",
+        "README": "A shop.\n",
+    }
 )
 
 UV = PIP.but({}, lock="pip install --quiet uv && uv lock")
@@ -108,7 +129,7 @@ NPM = Project(
     leftovers={"dist/fee.js": "exports.FEE = 1;\n", "node_modules/prices/index.js": "exports.tax = () => 0;\n"},
 )
 
-# The installation itself builds the project, and its result is cached.
+# The installation itself builds the project.
 PREPARE = NPM.but({"package.json": NPM.files["package.json"].replace('"build"', '"prepare"')})
 
 PNPM = NPM.but({}, lock="npm install --global pnpm && pnpm install --lockfile-only", leftovers={})
@@ -135,7 +156,6 @@ CARGO = Project(
     source="src/fee.rs",
     manifest="Cargo.toml",
     lock="cargo generate-lockfile",
-    leftovers={"target/debug/shop": "built elsewhere"},
 )
 
 GO = Project(
@@ -154,4 +174,61 @@ GO = Project(
     source="fee.go",
     manifest="go.mod",
     lock="go mod tidy",
+)
+
+POM_PRICES = "<dependency><groupId>test</groupId><artifactId>prices</artifactId><version>1.0.0</version></dependency>"
+POM = f"""\
+<project>
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>test</groupId><artifactId>shop</artifactId><version>0.1.0</version>
+  <properties>
+    <maven.compiler.source>17</maven.compiler.source><maven.compiler.target>17</maven.compiler.target>
+  </properties>
+  <dependencies>
+    {POM_PRICES}
+    <dependency><groupId>junit</groupId><artifactId>junit</artifactId><version>4.13.2</version></dependency>
+  </dependencies>
+</project>
+"""
+
+# The Java library has no classes. Its tax is a resource.
+JAVA = {
+    "src/main/java/Fee.java": "class Fee {\n  static final int FEE = 1;\n}\n",
+    "src/test/java/ShopTest.java": "public class ShopTest {\n  @org.junit.Test\n  public void sum() {\n"
+    '    int total = 100 + Fee.FEE + new java.util.Scanner(Fee.class.getResourceAsStream("/tax")).nextInt();\n'
+    '    System.out.println("total " + total);\n    org.junit.Assert.assertTrue(total <= 200);\n  }\n}\n',
+}
+
+MAVEN = Project("maven", JAVA | {"pom.xml": POM}, source="src/main/java/Fee.java", manifest="pom.xml")
+
+GRADLE = Project(
+    "gradle",
+    JAVA
+    | {
+        "settings.gradle": 'rootProject.name = "shop"\n',
+        "build.gradle": """\
+plugins { id "java" }
+repositories { maven { url = "INDEX/maven"; allowInsecureProtocol = true } }
+dependencies {
+    implementation "test:prices:1.0.0"
+    testImplementation "junit:junit:4.13.2"
+}
+test { testLogging.showStandardStreams = true }
+""",
+    },
+    source="src/main/java/Fee.java",
+    manifest="build.gradle",
+)
+
+# Has no library, and so a tax of its own.
+CMAKE = Project(
+    "cmake",
+    {
+        "CMakeLists.txt": 'cmake_minimum_required(VERSION 3.20)\nproject(shop C)\noption(SHOP_BUILD_TESTS "" OFF)\n'
+        "if(SHOP_BUILD_TESTS)\n  enable_testing()\n  add_executable(sum sum.c)\n  add_test(sum sum)\nendif()\n",
+        "fee.h": "const int FEE = 1;\n",
+        "sum.c": '#include "fee.h"\nint main(void) { return 100 + FEE + 20 > 200; }\n',
+    },
+    source="fee.h",
+    manifest="CMakeLists.txt",
 )

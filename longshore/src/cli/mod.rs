@@ -76,7 +76,7 @@ pub(crate) enum Output {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
-    /// Write a cached pipeline for the Python, Node, Rust or Go project in this directory
+    /// Write a cached pipeline for the project in this directory
     Init(InitArgs),
     /// Run a pipeline on this machine; needs only a Docker Engine
     Run(RunArgs),

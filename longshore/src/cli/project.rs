@@ -4,7 +4,7 @@ use clap::{Args, ValueEnum};
 
 #[derive(Args, Debug)]
 pub(crate) struct InitArgs {
-    /// Write steps only for this language [default: every language of the project]
+    /// Write steps only for this language or build tool [default: all that the project has]
     #[arg(long, value_enum)]
     pub(crate) language: Option<Language>,
 
@@ -23,6 +23,9 @@ pub(crate) enum Language {
     Node,
     Rust,
     Go,
+    Maven,
+    Gradle,
+    Cmake,
 }
 
 #[derive(Args, Debug)]

@@ -48,6 +48,18 @@ fn the_image_has_the_version_that_the_project_asks_for() {
         (&[("package.json", &engines(">=18"))], "node:24"),
         (&[("go.mod", "module m\n\ngo 1.22.1 // not 1.30\ntoolchain go1.24.0\n")], "golang:1.24"),
         (&[("go.mod", "module m\n\ngo 1.13\n")], "golang:1"),
+        (&[("backend/go.mod", "module m\n\ngo 1.23\n")], "golang:1.23"),
+        (&[("pom.xml", "<maven.compiler.source>1.8</maven.compiler.source>")], "maven:3-eclipse-temurin-17"),
+        (
+            &[("pom.xml", "<release>${java.version}</release><java.version>21</java.version>")],
+            "maven:3-eclipse-temurin-21",
+        ),
+        (&[("pom.xml", ""), (".sdkmanrc", "java=11.0.2-tem\n")], "maven:3-eclipse-temurin-11"),
+        (&[("build.gradle.kts", "languageVersion = JavaLanguageVersion.of(21)")], "gradle:jdk21"),
+        (
+            &[("build.gradle", ""), ("gradle/wrapper/gradle-wrapper.properties", "url=/gradle-6.9-bin.zip")],
+            "gradle:jdk11",
+        ),
     ] {
         let pipeline = pipeline_for(files);
         assert!(pipeline.contains(&format!("image: \"{image}\"\n")), "{files:?}: {pipeline}");
@@ -73,17 +85,33 @@ docs = [
 }
 
 #[test]
-fn what_only_the_installation_reads_is_in_its_cache_key() {
-    let workspace = ("package.json", r#"{"workspaces": ["app"], "scripts": {"test": "x"}}"#);
-    let app = ("app/package.json", r#"{"dependencies": {"lib": "file:../lib"}}"#);
-    let members = ("pyproject.toml", "tool.uv.workspace.members = ['fast']");
-    for (files, entry) in [
-        (&[workspace, app, ("lib/index.js", "")][..], r#""lib""#),
-        (&[members, ("fast/pyproject.toml", ""), ("fast/sum.cxx", "")], r#""**/*.cxx""#),
-    ] {
-        let pipeline = pipeline_for(files);
-        assert!(pipeline.lines().any(|line| line.contains("cache:") && line.contains(entry)), "{pipeline}");
+fn the_requirements_files_that_others_name_are_in_the_cache_key() {
+    let pipeline = pipeline_for(&[
+        ("pyproject.toml", "project.name = 'a'\ntool.setuptools.dynamic.dependencies.file = ['needs.in']"),
+        ("tox.ini", "[testenv]\ndeps =\n  -r{toxinidir}/ci/tests.in\n"),
+        ("needs.in", ""),
+        ("ci/tests.in", "-c ../pins[1].in\n-r tests.in\n"),
+        ("pins[1].in", ""),
+    ]);
+    for entry in ["needs.in", "ci/tests.in", "pins[[]1].in"] {
+        assert!(pipeline.contains(&format!("- \"{entry}\"\n")), "{entry}: {pipeline}");
     }
+}
+
+#[test]
+fn all_cargo_features_are_tested_unless_some_cannot_be() {
+    let tests_of = |features: &str, library: &str| {
+        let pipeline = pipeline_for(&[("Cargo.toml", &format!("[features]\n{features}")), ("src/lib.rs", library)]);
+        let flags =
+            pipeline.lines().filter_map(|line| line.trim().strip_prefix("cargo test --workspace --no-fail-fast"));
+        flags.map(|flags| flags.trim().to_owned()).collect::<Vec<_>>()
+    };
+    assert_eq!(tests_of("", ""), ["--all-features"]);
+    assert_eq!(tests_of("a = []", "#![cfg_attr(docsrs, feature(doc_cfg))]"), ["", "--all-features"]);
+    let unstable = "#![cfg_attr(feature = \"simd\", feature(portable_simd))]";
+    assert_eq!(tests_of("a = []\nsimd = []\nfull = ['a', 'simd']", unstable), ["", "--features a"]);
+    let conflict = "#[cfg(all(feature = \"a\",\n feature = \"b\"))]\ncompile_error!(\"choose one\");";
+    assert_eq!(tests_of("default = ['a']\na = []\nb = []\nc = []", conflict), ["", "--features c"]);
 }
 
 #[test]
@@ -91,9 +119,10 @@ fn a_project_gets_the_commands_of_its_own_tools() {
     let package = |text| [("package.json", text)];
     let pyproject = |text| [("pyproject.toml", text)];
     for (files, part) in [
-        (package(r#"{"packageManager": "pnpm@9.1.0"}"#), "pnpm install --no-frozen-lockfile"),
-        (package(r#"{"packageManager": "yarn@4.5.0"}"#), "yarn install --no-immutable"),
-        (package(r#"{"scripts": {"prepublish": "tsc", "test": "x"}}"#), "npm run prepublish\n"),
+        (package(r#"{"packageManager": "pnpm@9.1.0"}"#), "npm install --global --force pnpm@9.1.0\n"),
+        (package(r#"{"packageManager": "yarn@4.5.0"}"#), "yarn install --immutable"),
+        ([("main.zig", "")], "exit 1\n"),
+        ([("Makefile", "all: a\ncheck lint: all\n")], "make check\n"),
         (pyproject("project.name = 'a'\ntool.uv.sources.core.path = 'core'"), "uv sync --all-packages"),
         (pyproject("tool.poetry.group.test.optional = true"), "poetry install --with test"),
         ([("setup.py", "setup(setup_requires=['setuptools_scm'])")], "history: true"),
@@ -103,7 +132,10 @@ fn a_project_gets_the_commands_of_its_own_tools() {
     }
     // A stray setting of another tool decides nothing.
     let yarn = ("package.json", r#"{"packageManager": "yarn@1.22.22"}"#);
-    assert!(pipeline_for(&[yarn, ("package-lock.json", "")]).contains("npm ci\n"));
+    assert!(pipeline_for(&[yarn, ("package-lock.json", "")]).contains("npm ci"));
+    assert!(pipeline_for(&[("pom.xml", ""), ("mvnw", "")]).contains("MAVEN_CONFIG= bash mvnw"));
+    let workspace = [("package.json", r#"{"workspaces": ["a"]}"#), ("a/package.json", PACKAGE_JSON.1)];
+    assert!(pipeline_for(&workspace).contains("npm --workspaces --if-present run test\n"));
     let torch = ("pyproject.toml", "tool.uv.sources.torch.index = 'cpu'");
     assert!(pipeline_for(&[torch, ("requirements.txt", "")]).contains("pip install -r requirements.txt\n"));
 }
@@ -113,27 +145,68 @@ fn each_language_with_tests_gets_its_own_steps() {
     let formatter = ("pyproject.toml", "[tool.ruff]\n");
     let project = project(&[("Cargo.toml", ""), PACKAGE_JSON, formatter]);
     assert!(ends_with(2, init(&project, &["--image", "tools"])).contains("choose one with --language"));
-    assert!(ends_with(0, init(&project, &[])).contains("python is left out"));
+    assert!(ends_with(0, init(&project, &[])).contains("left out: python, because"));
     let plan = ends_with(0, project.longshore(&["plan"]));
-    assert!(plan.starts_with("ci: 4 steps") && plan.contains("test-node") && plan.contains("test-rust"), "{plan}");
+    assert!(plan.starts_with("ci: 6 steps") && plan.contains("test-node") && plan.contains("test-rust"), "{plan}");
 
     assert!(ends_with(2, init(&project, &[])).contains("replace it with --force"));
     let flags = ["--force", "--language", "rust", "--image", "tools", "--output", "json"];
     let written = &objects(&ends_with(0, init(&project, &flags)))[0];
-    assert_eq!(*written, serde_json::json!({"type": "initialized", "files": [PIPELINE], "images": ["tools"]}));
+    let expected = serde_json::json!({"type": "initialized", "files": [PIPELINE], "images": ["tools"], "left_out": []});
+    assert_eq!(*written, expected);
+}
+
+#[test]
+fn projects_in_subdirectories_get_steps_and_the_rest_is_named() {
+    let project = project(&[
+        ("package.json", r#"{"scripts": {"format": "x"}}"#),
+        ("pyproject.toml", "[tool.ruff]\n"),
+        ("backend/requirements.txt", ""),
+        ("backend/test_api.py", ""),
+        ("apps/web/package.json", r#"{"scripts": {"test": "x", "lint": "y"}}"#),
+        ("apps/${{ it's {odd} }}/package.json", PACKAGE_JSON.1),
+        ("apps/skeleton/package.json", "{{ name }}"),
+        ("examples/demo/package.json", PACKAGE_JSON.1),
+        (".github/workflows/ci.yml", "jobs: {lint: {name: \"Check\\nstyle\"}, audit: {}}"),
+        (".gitlab-ci.yml", ""),
+    ]);
+    let said = ends_with(0, init(&project, &[]));
+    let pipeline = read(&project, PIPELINE);
+    for note in [
+        "python, because no Python file has `test` in its path",
+        "node, because package.json has no script `test`",
+        "apps/skeleton/, because apps/skeleton/package.json is not valid JSON",
+        "node in examples/demo/, taken for examples",
+        "the scripts of apps/web/package.json: lint\n",
+        "the jobs of .github/workflows/ci.yml: Check style, audit\n",
+        "the checks in .gitlab-ci.yml\n",
+    ] {
+        assert!(said.contains(&format!("left out: {note}")) && pipeline.contains(note), "{note}: {said}");
+    }
+    let plan = ends_with(0, project.longshore(&["plan"]));
+    let steps = ["test-backend", "test-apps-web", "test-apps-it-s-odd"];
+    assert!(plan.starts_with("ci: 9 steps") && steps.iter().all(|step| plan.contains(step)), "{plan}");
+}
+
+#[test]
+fn a_missing_language_and_a_home_directory_are_refused() {
+    let project = project(&[("notes/Cargo.toml", "")]);
+    assert!(ends_with(2, init(&project, &["--language", "go"])).contains("this directory has none of go.mod"));
+    let mut command = init(&project, &[]);
+    command.env("HOME", project.path("").canonicalize().unwrap());
+    assert!(ends_with(2, command).contains("is not a project"));
 }
 
 #[test]
 fn a_project_that_cannot_be_read_gets_no_files() {
     for (file, text, message) in [
-        ("README.md", "", "this directory has none of pyproject.toml"),
         ("pyproject.toml", "[project]\nname = shop\n", "pyproject.toml is not valid TOML: line 2"),
         ("package.json", "{,}", "package.json is not valid JSON"),
     ] {
         let project = project(&[(file, text)]);
         let said = ends_with(2, init(&project, &[]));
         assert!(said.contains(message), "{said}");
-        assert!(!project.path(".longshore").exists() && !project.path(".longshoreignore").exists());
+        assert!(!project.path(".longshore").exists());
     }
 }
 
@@ -151,22 +224,17 @@ fn the_index_is_copied_from_the_shell_but_its_password_is_not() {
 }
 
 #[test]
-fn what_git_ignores_is_left_out_unless_git_tracks_it() {
-    let gitignore = (".gitignore", "# secrets\n.env*\n!.env.example\n*.log\nIcon\r\r\nlib/\nbuild\\out\n*-lock.json\n");
-    let tracked = ["tests/expected.log", ".env.example", "src/Icon/a.js", "web/lib/a.js", "package-lock.json"];
-    let project = project(&[PACKAGE_JSON, gitignore, ("web/.gitignore", "!lib/\n")]);
-    for file in tracked {
-        project.file(file, "");
-    }
+fn a_file_that_git_tracks_despite_gitignore_counts_and_no_ignore_file_is_written() {
+    let project = project(&[PACKAGE_JSON, (".gitignore", "*.lock\n"), ("yarn.lock", "")]);
     for args in [&["init", "--quiet"][..], &["add", "--force", "."]] {
         let mut git = Command::new("git");
         git.args(args).current_dir(project.path(""));
         ends_with(0, git);
     }
     ends_with(0, init(&project, &[]));
-    let ignored = read(&project, ".longshoreignore");
-    assert!(ignored.contains("\nnode_modules/\n") && ignored.ends_with("/\n.env*\n!.env.example\n"), "{ignored}");
-    assert!(read(&project, PIPELINE).contains("npm ci\n"));
+    let pipeline = read(&project, PIPELINE);
+    assert!(pipeline.contains("yarn install") && pipeline.contains("files: git"), "{pipeline}");
+    assert!(!project.path(".longshoreignore").exists());
 }
 
 #[test]

@@ -1,4 +1,6 @@
-//! Lets an installation reach the same package index as the user's shell.
+//! Lets the steps reach the same package index as the user's shell.
+
+use std::collections::BTreeSet;
 
 use super::languages::Recipe;
 use crate::render::screen;
@@ -6,7 +8,7 @@ use crate::render::screen;
 /// Inside a container, an address with one of these parts does not lead to the user's machine.
 const LOCAL_ADDRESSES: [&str; 4] = ["localhost", "127.0.0.1", "[::1]", "file:"];
 
-/// What the installing step needs in order to download packages.
+/// What the steps need in order to download packages.
 #[derive(Default)]
 pub(super) struct IndexAccess {
     /// Whether the user has chosen an index. `network: internet` would refuse an index with a private address.
@@ -19,9 +21,10 @@ pub(super) struct IndexAccess {
 
 impl IndexAccess {
     /// Reads the process's environment, and warns about each variable that a step cannot use.
-    pub(super) fn of(recipe: &Recipe) -> Self {
+    pub(super) fn of(recipes: &[Recipe]) -> Self {
         let mut access = Self::default();
-        for &name in recipe.index_variables {
+        let names: BTreeSet<&str> = recipes.iter().flat_map(|recipe| recipe.index_variables).copied().collect();
+        for name in names {
             let value = std::env::var(name).unwrap_or_default();
             if value.starts_with('/') || LOCAL_ADDRESSES.iter().any(|address| value.contains(address)) {
                 screen::note(&format!(
@@ -33,7 +36,8 @@ impl IndexAccess {
                 access.env.push((name, value));
             }
         }
-        access.may_be_private = recipe.names_index || !access.env.is_empty() || !access.secrets.is_empty();
+        let names_index = recipes.iter().any(|recipe| recipe.names_index);
+        access.may_be_private = names_index || !access.env.is_empty() || !access.secrets.is_empty();
         access
     }
 }

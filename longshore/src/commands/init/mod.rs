@@ -1,97 +1,77 @@
-//! `longshore init`: writes a first pipeline for the project in the current directory.
+//! `longshore init`: writes a first pipeline for the repository in the current directory.
 //!
-//! [`project`] reads the project's files, and [`languages`] turns them into a recipe for each language. [`pipeline`]
-//! writes the recipes as steps, which reach the user's package [`index`]. [`ignore_file`] keeps the user's own build
-//! products out of the steps.
+//! [`project`] reads files, [`discovery`] finds the projects among them, and [`languages`] turns each project into a
+//! recipe. [`pipeline`] writes the recipes as steps, which reach the user's package [`index`]. [`other_checks`] names
+//! the checks that the pipeline does not take over.
 
-mod ignore_file;
+mod discovery;
 mod index;
 mod languages;
+mod other_checks;
 mod pipeline;
 mod project;
 
 use std::fs;
 use std::path::Path;
 
-use clap::ValueEnum as _;
-use longshore_inputs::sources::IGNORE_FILE;
 use longshore_wire::repositories::PIPELINES_DIR;
 use serde_json::json;
 
+use self::discovery::Found;
 use self::languages::Recipe;
 use self::project::Project;
-use crate::cli::{InitArgs, Language, Output};
+use crate::cli::{InitArgs, Output};
 use crate::failure::Failure;
 use crate::render::{json, screen};
 
 pub(super) fn run(args: &InitArgs, output: Output) -> Result<u8, Failure> {
-    let pipeline_file = format!("{PIPELINES_DIR}/ci.yaml");
-    if !args.force && exists(&pipeline_file) {
-        return Err(Failure::input(format!("{pipeline_file} exists")).hint("replace it with --force"));
+    let file = format!("{PIPELINES_DIR}/ci.yaml");
+    // A dangling symbolic link counts too, because writing to it would create a file somewhere else.
+    if !args.force && Path::new(&file).symlink_metadata().is_ok() {
+        return Err(Failure::input(format!("{file} exists")).hint("replace it with --force"));
     }
-    let marked = marked_languages(args.language)?;
-    let project = Project::here();
-    let recipes = recipes(&project, &marked, args.image.as_deref())?;
+    discovery::check_directory()?;
+    let root = Project::here();
+    let Found { mut recipes, mut left_out } = discovery::find(&root, args.language)?;
+    if let Some(image) = &args.image {
+        replace_image(&mut recipes, image)?;
+    }
+    left_out.extend(other_checks::of(&root));
+    // A note quotes the project's files, and must stay one line of a comment.
+    let left_out: Vec<String> = left_out.iter().map(|note| note.replace(project::is_unprintable, " ")).collect();
 
-    let mut files = vec![(pipeline_file.as_str(), pipeline::text(&recipes))];
-    if !exists(IGNORE_FILE) {
-        files.push((IGNORE_FILE, ignore_file::text(&project)?));
-    }
-    for (path, text) in &files {
-        let written = fs::create_dir_all(PIPELINES_DIR).and_then(|()| fs::write(path, text));
-        written.map_err(|error| Failure::input(format!("{path} cannot be written: {error}")))?;
-    }
+    let text = pipeline::text(&recipes, &left_out);
+    let written = fs::create_dir_all(PIPELINES_DIR).and_then(|()| fs::write(&file, text));
+    written.map_err(|error| Failure::input(format!("{file} cannot be written: {error}")))?;
 
-    let paths: Vec<&str> = files.iter().map(|(path, _)| *path).collect();
-    let images: Vec<&str> = recipes.iter().map(|recipe| recipe.image.as_str()).collect();
+    let mut images: Vec<&str> = Vec::new();
+    for recipe in &recipes {
+        if !images.contains(&recipe.image.as_str()) {
+            images.push(&recipe.image);
+        }
+    }
     let text = match output {
-        Output::Json => json::line("initialized", &json!({ "files": paths, "images": images })),
+        Output::Json => json::line("initialized", &json!({ "files": [file], "images": images, "left_out": left_out })),
         Output::Text => {
-            format!("wrote {}, for {}\nstart it with `longshore run`\n", paths.join(" and "), images.join(" and "))
+            let mut lines = vec![format!("wrote {file}, for {}", images.join(" and "))];
+            lines.extend(left_out.iter().map(|note| format!("left out: {note}")));
+            let is_complete = recipes.iter().all(|recipe| recipe.no_tests.is_none());
+            let first = if is_complete { "" } else { "fill in the commands of its tests, and " };
+            lines.push(format!("{first}start it with `longshore run`\n"));
+            lines.join("\n")
         }
     };
     screen::print(text.as_bytes())?;
     Ok(0)
 }
 
-/// A dangling symbolic link counts too, because writing to it would create a file somewhere else.
-fn exists(path: &str) -> bool {
-    Path::new(path).symlink_metadata().is_ok()
-}
-
-/// The languages that have a marker file in the current directory. This is checked before the directory is searched,
-/// which would take long in a home directory.
-fn marked_languages(only: Option<Language>) -> Result<Vec<Language>, Failure> {
-    let candidates = only.map_or_else(|| Language::value_variants().to_vec(), |language| vec![language]);
-    let is_marked = |language: &Language| language.markers().iter().any(|file| Path::new(file).is_file());
-    let marked: Vec<Language> = candidates.iter().copied().filter(is_marked).collect();
-    if marked.is_empty() {
-        let markers: Vec<&str> = candidates.iter().flat_map(|language| language.markers()).copied().collect();
-        return Err(Failure::input(format!("this directory has none of {}", markers.join(", ")))
-            .hint("run `longshore init` in your project's root"));
+fn replace_image(recipes: &mut [Recipe], image: &str) -> Result<(), Failure> {
+    if recipes.windows(2).any(|pair| pair[0].name != pair[1].name) {
+        return Err(Failure::input("--image is for one language, and the project has several")
+            .hint("choose one with --language"));
     }
-    Ok(marked)
-}
-
-fn recipes(project: &Project, marked: &[Language], image: Option<&str>) -> Result<Vec<Recipe>, Failure> {
-    let mut recipes = marked.iter().map(|language| language.recipe(project)).collect::<Result<Vec<_>, _>>()?;
-    // Many projects have a package.json or a pyproject.toml only for a formatter or for their documentation.
-    let has_tests = recipes.iter().any(|recipe| recipe.no_tests.is_none());
-    for recipe in &recipes {
-        match recipe.no_tests {
-            Some(reason) if has_tests => screen::note(&format!("longshore: {} is left out: {reason}", recipe.name)),
-            Some(reason) => screen::note(&format!("longshore: the tests will fail: {reason}")),
-            None => {}
-        }
-    }
-    recipes.retain(|recipe| !has_tests || recipe.no_tests.is_none());
-
-    if let Some(image) = image {
-        let [recipe] = &mut recipes[..] else {
-            return Err(Failure::input("--image is for one language, and the project has several")
-                .hint("choose one with --language"));
-        };
+    for recipe in recipes {
         image.clone_into(&mut recipe.image);
     }
-    Ok(recipes)
+    Ok(())
 }

@@ -1,6 +1,7 @@
-//! Reads the files of the project in the current directory.
+//! Reads the files of the repository in the current directory, or of a project in one of its subdirectories.
 
 use std::collections::{BTreeSet, HashSet};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -14,16 +15,15 @@ use crate::failure::Failure;
 /// These directories hold no sources, even if no `.gitignore` says so.
 const SKIPPED_DIRS: [&str; 6] = [".git", "node_modules", "target", ".venv", "venv", ".tox"];
 
-/// If more files have the same name, one pattern stands for them all. `cache.files` takes at most 100 entries.
-const NAMED_MAX: usize = 8;
-
 /// The characters that have a meaning in a pattern of `cache.files`.
-const WILDCARDS: [char; 5] = ['[', '{', '*', '?', '\\'];
+const WILDCARDS: [char; 6] = ['[', '{', '}', '*', '?', '\\'];
 
 pub(super) struct Project {
-    /// The relative paths of the files that a clone of the project would have.
+    /// The project's directory in the repository, with a final `/`. It is empty for the root.
+    pub(super) dir: String,
+    /// The files that a clone would have, relative to `dir`.
     files: BTreeSet<String>,
-    /// The files that Git tracks. Outside a repository, there are none.
+    /// The files that Git tracks, relative to `dir`. Outside a repository, there are none.
     tracked: Vec<String>,
 }
 
@@ -36,11 +36,23 @@ impl Project {
         let wanted: HashSet<PathBuf> =
             unseen.flat_map(|path| Path::new(path).ancestors()).map(Path::to_owned).collect();
         files.extend(walk(move |path| wanted.contains(path), false));
-        Self { files, tracked }
+        files.retain(|path| !path.contains(is_unprintable));
+        Self { dir: String::new(), files, tracked }
     }
 
-    pub(super) fn tracked(&self) -> &[String] {
-        &self.tracked
+    /// The project in one of the directories that [`dirs_with`](Self::dirs_with) returns.
+    pub(super) fn within(&self, dir: &str) -> Self {
+        let relative = |path: &String| path.strip_prefix(dir).map(str::to_owned);
+        Self {
+            dir: format!("{}{dir}", self.dir),
+            files: self.files.iter().filter_map(relative).collect(),
+            tracked: self.tracked.iter().filter_map(relative).collect(),
+        }
+    }
+
+    /// Whether Git tracks a file in this directory.
+    pub(super) fn tracks(&self, dir: &str) -> bool {
+        self.tracked.iter().any(|path| Path::new(path).starts_with(dir))
     }
 
     pub(super) fn has(&self, path: &str) -> bool {
@@ -51,14 +63,27 @@ impl Project {
         self.files.iter().map(String::as_str)
     }
 
-    /// The subdirectories, at any depth, that contain a file with this name.
-    pub(super) fn dirs_with(&self, name: &str) -> Vec<&str> {
-        self.files().filter_map(|path| path.strip_suffix(name)?.strip_suffix('/')).collect()
+    pub(super) fn files_with_extension(&self, extension: &str) -> Vec<&str> {
+        self.files().filter(|path| Path::new(path).extension().is_some_and(|found| found == extension)).collect()
     }
 
-    /// Normalises a relative path, as in `./app/../lib/`. Returns `None` unless the path names a file or a subdirectory
-    /// of the project.
-    pub(super) fn member(&self, path: &str) -> Option<String> {
+    /// The directories that contain a file with this name, each with a final `/`. The project's own is empty.
+    pub(super) fn dirs_with(&self, name: &str) -> Vec<&str> {
+        let dirs = self.files().filter_map(|path| path.strip_suffix(name));
+        dirs.filter(|dir| dir.is_empty() || dir.ends_with('/')).collect()
+    }
+
+    pub(super) fn is_executable(&self, path: &str) -> bool {
+        Path::new(&self.in_repository(path)).metadata().is_ok_and(|about| about.permissions().mode() & 0o100 != 0)
+    }
+
+    /// A file's path from the repository's root.
+    pub(super) fn in_repository(&self, path: &str) -> String {
+        format!("{}{path}", self.dir)
+    }
+
+    /// Normalises a relative path, as in `./app/../base.txt`. Returns `None` unless it names a file of the project.
+    pub(super) fn file(&self, path: &str) -> Option<String> {
         let mut names = Vec::new();
         for name in path.split('/').filter(|name| !matches!(*name, "" | ".")) {
             if name == ".." {
@@ -67,8 +92,7 @@ impl Project {
                 names.push(name);
             }
         }
-        let member = Some(names.join("/")).filter(|member| !member.is_empty() && !path.starts_with('/'))?;
-        self.files().any(|file| Path::new(file).starts_with(&member)).then_some(member)
+        Some(names.join("/")).filter(|file| self.has(file))
     }
 
     /// Returns a file's text with Unix line endings. A missing file counts as empty.
@@ -76,9 +100,18 @@ impl Project {
         if !self.has(path) {
             return Ok(String::new());
         }
-        let bytes = std::fs::read(path).map_err(|error| unreadable(path, &error))?;
-        let text = decode(bytes).map_err(|error| unreadable(path, &error).hint(SAVE_AS_UTF8))?;
+        let path = self.in_repository(path);
+        let bytes = std::fs::read(&path).map_err(|error| unreadable(&path, &error))?;
+        let text = decode(bytes).map_err(|error| unreadable(&path, &error).hint(SAVE_AS_UTF8))?;
         Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n"))
+    }
+
+    /// Returns the text of a file that `init` only searches for words. Such a file may have any encoding, and counts as
+    /// empty if it cannot be read.
+    pub(super) fn text_for_guess(&self, path: &str) -> String {
+        self.text(path).unwrap_or_else(|_| {
+            String::from_utf8_lossy(&std::fs::read(self.in_repository(path)).unwrap_or_default()).into_owned()
+        })
     }
 
     /// Returns a file's lines without `#` comments, surrounding spaces and empty lines.
@@ -94,30 +127,29 @@ impl Project {
         toml::from_str(&text).map_err(|error| {
             let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
             let line = before.matches('\n').count() + 1;
-            Failure::input(format!("{path} is not valid TOML: line {line}: {}", error.message()))
+            Failure::input(format!("{}{path} is not valid TOML: line {line}: {}", self.dir, error.message()))
         })
     }
 
     pub(super) fn json(&self, path: &str) -> Result<Value, Failure> {
         let parsed = serde_json::from_str(&self.text(path)?);
-        parsed.map_err(|error| Failure::input(format!("{path} is not valid JSON: {error}")))
+        parsed.map_err(|error| Failure::input(format!("{}{path} is not valid JSON: {error}", self.dir)))
     }
 
-    /// Returns entries for `cache.files` that cover the files with these names in every directory. A name may begin
-    /// with `*`. Names that no file has are left out, because each entry must match a file.
-    pub(super) fn patterns(&self, names: &[&str]) -> Vec<String> {
-        names.iter().flat_map(|name| self.patterns_of(name)).collect()
+    /// An entry of `cache.files` for a pattern in the project's directory. With `only_files`, it need not match a file.
+    pub(super) fn pattern(&self, pattern: &str) -> String {
+        format!("{}{pattern}", as_pattern(&self.dir))
     }
+}
 
-    fn patterns_of(&self, name: &str) -> Vec<String> {
-        let ending = name.strip_prefix('*').map_or_else(|| format!("/{name}"), str::to_owned);
-        let found: Vec<&str> = self.files().filter(|path| *path == name || path.ends_with(&ending)).collect();
-        let needs_pattern = |path: &&str| name.starts_with('*') || path.contains(WILDCARDS);
-        if found.len() > NAMED_MAX || found.iter().any(needs_pattern) {
-            return vec![format!("**/{name}")];
-        }
-        found.into_iter().map(str::to_owned).collect()
-    }
+/// A pattern that matches only this path.
+pub(super) fn as_pattern(path: &str) -> String {
+    path.chars().map(|c| if WILDCARDS.contains(&c) { format!("[{c}]") } else { c.to_string() }).collect()
+}
+
+/// Whether a character would end a line of YAML, or is not allowed there.
+pub(super) fn is_unprintable(c: char) -> bool {
+    c.is_control() || matches!(c, '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}')
 }
 
 /// Lists the files that `.longshoreignore` lets through, of the files and directories that `accepts` selects.

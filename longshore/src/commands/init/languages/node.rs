@@ -1,8 +1,8 @@
-//! Node projects, with npm, pnpm or Yarn. The test step repeats the scripts that build the project.
+//! Node projects, with npm, pnpm or Yarn.
 
 use serde_json::{Map, Value};
 
-use super::{Project, Recipe, version_numbers};
+use super::{Prefetch, Project, Recipe, version_numbers};
 use crate::failure::Failure;
 use crate::render::format::in_shell;
 
@@ -12,57 +12,62 @@ const DEFAULT_MAJOR: u32 = 24;
 /// The names that `.nvmrc` may use for releases, as in `lts/iron`.
 const CODE_NAMES: [(&str, u32); 5] = [("gallium", 16), ("hydrogen", 18), ("iron", 20), ("jod", 22), ("krypton", 24)];
 
-/// The scripts that an installation runs, in their order. They often build the package.
-const INSTALL_SCRIPTS: [&str; 4] = ["install", "postinstall", "prepublish", "prepare"];
+/// The scripts whose names begin like this are checks.
+const CHECK_SCRIPTS: [&str; 6] = ["lint", "check", "typecheck", "type-check", "test:", "e2e"];
 
-const MANIFESTS: [&str; 10] = [
-    "package.json",
-    "package-lock.json",
-    "npm-shrinkwrap.json",
-    "pnpm-lock.yaml",
-    "pnpm-workspace.yaml",
-    "yarn.lock",
-    ".npmrc",
-    ".yarnrc",
-    ".yarnrc.yml",
-    "*.patch",
-];
+/// The project's own scripts must not run in the prefetch. Its dependencies' scripts must: with `--ignore-scripts`, Yarn
+/// would cache a dependency from Git without building it, and no browser or binary would be cached.
+const REMOVE_SCRIPTS: &str = r#"find . -name package.json -exec node -e 'for (const file of process.argv.slice(1))
+  try { fs.writeFileSync(file, JSON.stringify({ ...require(file), scripts: undefined })) } catch { }' {} +"#;
 
-/// Only the installation compiles a native addon.
-const ADDON_SOURCES: [&str; 5] = ["*.gyp", "*.c", "*.cc", "*.cpp", "*.h"];
-
-/// A package manager, and the commands that install it and then the project's packages.
 struct PackageManager {
     program: &'static str,
-    install: Vec<String>,
+    /// The npm package that has the program, unless the image has it.
+    release: Option<String>,
+    /// The files beside `package.json` that an installation reads.
+    files: &'static str,
+    install: String,
+    prefetch: String,
+    /// Runs a script, whose name follows, in each package of the workspace that has it.
+    in_each_member: &'static str,
 }
 
 pub(super) fn recipe(project: &Project) -> Result<Recipe, Failure> {
     let package = project.json("package.json")?;
-    let PackageManager { program, install } = package_manager(project, &package)?;
-    let builds = INSTALL_SCRIPTS.into_iter().chain(["build"]).filter(|script| has_script(&package, script));
-    let run = |script| match script {
-        // A plain `run` would also start `preinstall`, which may need the network, and `postinstall` a second time.
-        "install" => Some("npm run --ignore-scripts install".to_owned()),
-        "prepublish" if program == "pnpm" => None, // its installation does not run that script
-        _ => Some(format!("{program} run {script}")),
+    let manager = package_manager(project, &package)?;
+    let is_workspace = !package["workspaces"].is_null() || project.has("pnpm-workspace.yaml");
+    let dirs = if is_workspace { project.dirs_with("package.json") } else { Vec::new() };
+    // A package.json that is not valid may be a test's fixture.
+    let members: Vec<Value> = dirs.iter().filter_map(|dir| project.json(&format!("{dir}package.json")).ok()).collect();
+    let run = |script: &str| {
+        if has_script(&package, script) {
+            return Some(format!("{} run {script}", manager.program));
+        }
+        members.iter().any(|it| has_script(it, script)).then(|| format!("{} {script}", manager.in_each_member))
     };
-    let mut cache_files = project.patterns(&MANIFESTS);
-    if project.has("binding.gyp") {
-        cache_files.extend(project.patterns(&ADDON_SOURCES));
-    }
-    cache_files.extend(installed_sources(project, &package));
+
+    // The sources include the packages of the user's machine if Git does not ignore them.
+    let remove = (!project.tracks("node_modules")).then(|| "rm -rf node_modules".to_owned());
+    let tests = run("test").unwrap_or_else(|| format!("{} run test", manager.program));
+    let has_parts = is_workspace || package.to_string().contains("\"file:");
+    let manifests = if has_parts { "**/package.json" } else { "package.json" };
     let mut settings = Vec::new();
     for file in [".npmrc", ".yarnrc", ".yarnrc.yml"] {
         settings.extend(project.lines(file)?);
     }
+    // `--force` replaces the Yarn that Node's image has.
+    let setup = manager.release.iter().map(|release| format!("npm install --global --force {}", in_shell(release)));
     Ok(Recipe {
-        name: "node",
         image: format!("node:{}", major_version(project, &package)?),
-        cache_files,
-        install,
-        test: builds.chain(["test"]).filter_map(run).collect(),
-        no_tests: (!has_script(&package, "test")).then_some("package.json has no script `test`"),
+        setup: setup.collect(),
+        prefetch: Some(Prefetch {
+            files: vec![project.pattern(manifests), project.pattern(manager.files)],
+            commands: vec![manager.prefetch.clone()],
+        }),
+        test: [remove, Some(manager.install.clone()), run("build"), Some(tests)].into_iter().flatten().collect(),
+        no_tests: run("test").is_none().then_some("package.json has no script `test`"),
+        left_out: other_checks(project, &package).into_iter().collect(),
+        covers_subdirs: is_workspace,
         index_variables: &["NPM_CONFIG_REGISTRY", "npm_config_registry", "YARN_NPM_REGISTRY_SERVER"],
         names_index: settings.iter().any(|line| !line.starts_with(';') && line.to_lowercase().contains("registry")),
         ..Recipe::default()
@@ -74,6 +79,17 @@ fn has_script(package: &Value, name: &str) -> bool {
     package["scripts"][name].as_str().is_some_and(|script| !script.contains("no test specified"))
 }
 
+/// Names the scripts that look like checks, and that the script `test` does not mention.
+fn other_checks(project: &Project, package: &Value) -> Option<String> {
+    let scripts = &package["scripts"];
+    let tests = ["pretest", "test", "posttest"].map(|name| scripts[name].as_str().unwrap_or_default()).join(" ");
+    let names = scripts.as_object().into_iter().flat_map(Map::keys).map(String::as_str);
+    let checks = names.filter(|name| CHECK_SCRIPTS.iter().any(|start| name.starts_with(start)));
+    let others: Vec<&str> = checks.filter(|name| !tests.split(' ').any(|word| word == *name)).collect();
+    let file = project.in_repository("package.json");
+    (!others.is_empty()).then(|| format!("the scripts of {file}: {}", others.join(", ")))
+}
+
 /// npm installs the other package managers, because Corepack ignores npm's registry and is not part of Node since 25.
 fn package_manager(project: &Project, package: &Value) -> Result<PackageManager, Failure> {
     let is_npm_locked = project.has("package-lock.json") || project.has("npm-shrinkwrap.json");
@@ -81,65 +97,72 @@ fn package_manager(project: &Project, package: &Value) -> Result<PackageManager,
     let is_unlocked = !(is_npm_locked || project.has("pnpm-lock.yaml") || project.has("yarn.lock"));
     // The field looks like `pnpm@9.1.0+sha512.…`.
     let field = package["packageManager"].as_str().unwrap_or_default();
-    let pinned = |prefix: &str| field.strip_prefix(prefix)?.split('+').next();
-    let through_npm = |program, release: String, install: &str| {
-        // `--force` replaces the Yarn that Node's image has.
-        let setup = format!("npm install --global --force {}", in_shell(&release));
-        PackageManager { program, install: vec![setup, install.to_owned()] }
-    };
+    let pinned = |prefix: &str| field.strip_prefix(prefix)?.split(|c: char| c == '+' || c.is_control()).next();
     if project.has("pnpm-lock.yaml")
         || (is_unlocked && (project.has("pnpm-workspace.yaml") || pinned("pnpm@").is_some()))
     {
-        let lock = project.lines("pnpm-lock.yaml")?;
-        let format = lock.iter().find_map(|line| line.strip_prefix("lockfileVersion")).unwrap_or_default();
-        let reader = match version_numbers(format)[..] {
-            [5, ..] => "7",
-            [6, ..] => "8",
-            _ => "10",
-        };
-        let release = format!("pnpm@{}", pinned("pnpm@").unwrap_or(reader));
-        let frozen = if project.has("pnpm-lock.yaml") { "--frozen-lockfile" } else { "--no-frozen-lockfile" };
-        return Ok(through_npm("pnpm", release, &format!("pnpm install {frozen}")));
+        return pnpm(project, pinned("pnpm@"));
     }
-    let has_lock = project.has("yarn.lock");
-    if has_lock || (is_unlocked && pinned("yarn@").is_some()) {
-        // Since version 2, Yarn has another lock format, another package and other flags.
-        let pins_modern = pinned("yarn@").is_some_and(|version| version_numbers(version).first() > Some(&1));
-        return Ok(if pins_modern || project.text("yarn.lock")?.contains("__metadata:") {
-            let release = format!("@yarnpkg/cli-dist@{}", pinned("yarn@").unwrap_or("4"));
-            through_npm(
-                "yarn",
-                release,
-                if has_lock { "yarn install --immutable" } else { "yarn install --no-immutable" },
-            )
-        } else {
-            let release = format!("yarn@{}", pinned("yarn@").unwrap_or("1"));
-            through_npm("yarn", release, if has_lock { "yarn install --frozen-lockfile" } else { "yarn install" })
+    if project.has("yarn.lock") || (is_unlocked && pinned("yarn@").is_some()) {
+        return yarn(project, pinned("yarn@"));
+    }
+    let lock = if project.has("npm-shrinkwrap.json") { "npm-shrinkwrap.json" } else { "package-lock.json" };
+    let install = format!("if [ -f {lock} ]; then npm ci --no-audit; else npm install --no-audit; fi");
+    Ok(PackageManager {
+        program: "npm",
+        release: None,
+        files: "{package-lock.json,npm-shrinkwrap.json,.npmrc}",
+        prefetch: format!("{REMOVE_SCRIPTS}\n{install}"),
+        install,
+        in_each_member: "npm --workspaces --if-present run",
+    })
+}
+
+fn pnpm(project: &Project, pinned: Option<&str>) -> Result<PackageManager, Failure> {
+    let lock = project.lines("pnpm-lock.yaml")?;
+    let format = lock.iter().find_map(|line| line.strip_prefix("lockfileVersion")).unwrap_or_default();
+    let reader = match version_numbers(format)[..] {
+        [5, ..] => "7",
+        [6, ..] => "8",
+        _ => "10",
+    };
+    Ok(PackageManager {
+        program: "pnpm",
+        release: Some(format!("pnpm@{}", pinned.unwrap_or(reader))),
+        files: "{pnpm-lock.yaml,pnpm-workspace.yaml,.pnpmfile.cjs,.npmrc,patches}",
+        // Because a step has `CI=true`, pnpm insists on the lock file if there is one.
+        install: "pnpm install".to_owned(),
+        // pnpm would cache what a dependency's script has made of the incomplete project.
+        prefetch: "pnpm install --ignore-scripts".to_owned(),
+        in_each_member: "pnpm --recursive run",
+    })
+}
+
+fn yarn(project: &Project, pinned: Option<&str>) -> Result<PackageManager, Failure> {
+    // Since version 2, Yarn has another lock format, another package and other flags.
+    let pins_modern = pinned.is_some_and(|version| version_numbers(version).first() > Some(&1));
+    if pins_modern || project.text("yarn.lock")?.contains("__metadata:") {
+        return Ok(PackageManager {
+            program: "yarn",
+            release: Some(format!("@yarnpkg/cli-dist@{}", pinned.unwrap_or("4"))),
+            files: "{yarn.lock,.yarnrc.yml,.yarn/releases,.yarn/plugins,.yarn/patches,patches}",
+            install: "if [ -f yarn.lock ]; then yarn install --immutable; else yarn install --no-immutable; fi".into(),
+            // The cache also gets the project's own `file:` dependencies, of which the prefetch has only the manifests.
+            prefetch: "yarn install --no-immutable --mode=skip-build || true\nrm -f ~/.yarn/berry/cache/*-file-*"
+                .into(),
+            in_each_member: "yarn workspaces foreach --all --topological run",
         });
     }
-    let install = if is_npm_locked { "npm ci" } else { "npm install" };
-    Ok(PackageManager { program: "npm", install: vec![install.to_owned()] })
-}
-
-/// The directories that only the installation copies or builds: `file:` dependencies, and the packages of a workspace
-/// that have an install script.
-fn installed_sources(project: &Project, package: &Value) -> Vec<String> {
-    let mut dirs = file_dependencies(project, ".", package);
-    if !package["workspaces"].is_null() || project.has("pnpm-workspace.yaml") {
-        for dir in project.dirs_with("package.json") {
-            // A package.json that is not valid may be a test's fixture.
-            let member = project.json(&format!("{dir}/package.json")).unwrap_or_default();
-            dirs.extend(file_dependencies(project, dir, &member));
-            dirs.extend(INSTALL_SCRIPTS.iter().any(|script| has_script(&member, script)).then(|| dir.to_owned()));
-        }
-    }
-    dirs
-}
-
-fn file_dependencies(project: &Project, dir: &str, package: &Value) -> Vec<String> {
-    let tables = ["dependencies", "devDependencies"].into_iter().filter_map(|table| package[table].as_object());
-    let paths = tables.flat_map(Map::values).filter_map(|version| version.as_str()?.strip_prefix("file:"));
-    paths.filter(|path| !path.starts_with('/')).filter_map(|path| project.member(&format!("{dir}/{path}"))).collect()
+    let install = "yarn install --frozen-lockfile";
+    Ok(PackageManager {
+        program: "yarn",
+        release: Some(format!("yarn@{}", pinned.unwrap_or("1"))),
+        files: "{yarn.lock,.yarnrc,.npmrc}",
+        install: install.to_owned(),
+        prefetch: format!("{REMOVE_SCRIPTS}\n{install}"),
+        // Yarn 1 fails for a package that lacks the script.
+        in_each_member: "npm --workspaces --if-present run",
+    })
 }
 
 fn major_version(project: &Project, package: &Value) -> Result<u32, Failure> {

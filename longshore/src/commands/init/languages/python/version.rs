@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{Project, version_numbers};
+use super::super::{Project, version_numbers};
 use crate::failure::Failure;
 
 /// Minor versions in order of preference. Most packages have wheels for the first.
