@@ -2,7 +2,8 @@
 # Runs the pipelines that `longshore init` writes, with the real tools of each language and a local package index.
 # Arguments go to pytest.
 #
-#   test-init.sh short   the test that CI runs
+#   test-init.sh short                        the tests that CI runs
+#   test-init.sh -k each_verdict --breaks 5   compares the real projects with plain Docker, with fewer broken files
 #
 # Everything runs in a new network namespace, which leads nowhere.
 set -euo pipefail

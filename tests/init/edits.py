@@ -30,7 +30,7 @@ def one_of_each_kind_and_directory(files, random):
 
 def break_files(names, folder):
     for name in names:
-        (folder / name).write_bytes(b"}{ <broken \"'\n" + (folder / name).read_bytes())
+        (folder / name).write_bytes(b"}{ <a broken file \"'\n" + (folder / name).read_bytes())
 
 
 def add(name, text, folder):

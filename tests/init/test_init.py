@@ -141,5 +141,5 @@ def test_vendored_go_packages_are_not_compiled_again(user):
     user.check_out(projects.GO.but({}, lock="go mod tidy && go mod vendor"))
     user.init()
     run = user.run()
-    assert (run.code, run.downloads) == (0, []) and "packages.test/shop" in run.compiled
+    assert (run.code, run.downloads) == (0, []) and "packages.test/shop.test" in run.compiled
     assert "packages.test/prices" not in run.compiled

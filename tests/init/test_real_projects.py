@@ -14,7 +14,8 @@ from releases import PROJECTS
 SEED = int(os.environ.get("SEED") or randrange(2**32))
 
 # After a change to one of these files, dependencies may be downloaded again.
-MANIFESTS = r"(pyproject|Cargo)\.toml|setup\.(py|cfg)|tox\.ini|requirements|package\.json|\.lock|toolchain|go\.(mod|sum)|pom\.xml"
+MANIFESTS = r"(pyproject|Cargo)\.toml|setup\.(py|cfg)|tox\.ini|requirements|package\.json"
+MANIFESTS += r"|\.lock|toolchain|go\.(mod|sum)|pom\.xml"
 
 # What must not be compiled again: the dependencies of the Rust and Go projects, and Go's standard library.
 DEPENDENCIES = r"unicode-segmentation|pflag|md2man|blackfriday|yaml|errwrap|^[a-z]+/|^(testing|fmt)$"
@@ -57,7 +58,7 @@ class Comparison:
 
 
 @pytest.mark.parametrize("project", PROJECTS, ids=lambda project: project.name)
-def test_each_verdict_equals_that_of_plain_docker(user, project):
+def test_each_verdict_equals_that_of_plain_docker(user, project, request):
     print(f"SEED={SEED}")
     random = Random(f"{SEED} {project.name}")
     first, second = (REAL / "sources" / project.name / release for release in project.releases)
@@ -76,6 +77,8 @@ def test_each_verdict_equals_that_of_plain_docker(user, project):
 
     # The files that probably matter are broken one by one, which saves halving.
     chosen = edits.one_of_each_kind_and_directory(files, random)
+    if limit := request.config.getoption("breaks"):
+        chosen = random.sample(chosen, min(limit, len(chosen)))
     likely = [name for name in chosen if name.endswith(edits.CODE[project.language]) or re.search(MANIFESTS, name)]
     for names in [*([name] for name in likely), [name for name in chosen if name not in likely]]:
         comparison.break_each(names)

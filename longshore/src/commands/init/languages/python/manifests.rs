@@ -131,7 +131,7 @@ impl<'a> Manifests<'a> {
     /// What builds the project as editable.
     pub(super) fn build_requirements(&self) -> Vec<&str> {
         let build = &self.pyproject["build-system"];
-        let mut names = if build.is_object() { strings(&build["requires"]) } else { vec!["setuptools"] };
+        let mut names = if build.is_object() { strings(&build["requires"]) } else { vec!["setuptools", "wheel"] };
         names.retain(|name| !name.contains(char::is_control));
         names.extend((build["build-backend"] == "hatchling.build").then_some("editables"));
         names

@@ -196,7 +196,7 @@ fn with_pip(manifests: &Manifests) -> Installation {
     };
     installation.dependencies.extend([
         "# A package that has the project's dependencies, and none of its code.".to_owned(),
-        format!("mkdir stub\ncat >stub/setup.py <<'END'\n{stub}\nEND"),
+        format!("mkdir stub && touch stub/pyproject.toml\ncat >stub/setup.py <<'END'\n{stub}\nEND"),
         format!("{fetch} {}{} || true", with_extras("./stub"), words("-r ", &manifests.dynamic_files)),
     ]);
     installation
