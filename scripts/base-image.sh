@@ -20,7 +20,8 @@
 #   base-image.sh no-grafana TAG    a placeholder that passes Grafana's health check
 #   base-image.sh git TAG           this machine's glibc, git and ssh
 #   base-image.sh rust TAG          debian-cc with this machine's Rust and our crates
-#   base-image.sh with-python TAG, with-node TAG, with-rust TAG, with-go TAG, with-maven TAG, with-gradle TAG, with-cmake TAG
+#   base-image.sh with-python TAG, with-node TAG, with-rust TAG, with-go TAG,
+#                 with-maven TAG, with-gradle TAG, with-cmake TAG
 #                                   this machine's tools of one language, like the language's official image
 #   base-image.sh test              the images of the tests: longshore-test/*
 set -euo pipefail

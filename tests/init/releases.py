@@ -88,7 +88,7 @@ PROJECTS = [
     # One of its tests fails for root.
     of_go("github.com/spf13/cobra", ("v1.8.0", "v1.8.1"), "pflag"),
     of_go("github.com/hashicorp/go-multierror", ("v1.1.0", "v1.1.1"), "errwrap"),
-    of_go("github.com/google/uuid", ("v1.5.0", "v1.6.0")),
+    of_go("github.com/mitchellh/go-wordwrap", ("v1.0.0", "v1.0.1")),
     RealProject(
         "plexus-interpolation",
         "maven",

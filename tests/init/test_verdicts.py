@@ -45,8 +45,9 @@ tool.setuptools.dynamic = {version.attr = "shop.about.VERSION", dependencies.fil
     assert "No module named 'prices'" in user.run().test_log
 
 
-def test_the_dependencies_in_tox_ini_are_installed_until_they_are_dropped(user):
-    tox = "[testenv]\ndeps =\n    pytest\n    prices==1.0.0\ncommands = pytest\n"
+@pytest.mark.parametrize("command", ["pytest", "other: pytest"], ids=["of-tox", "ours"])
+def test_the_dependencies_in_tox_ini_are_installed_until_they_are_dropped(user, command):
+    tox = f"[testenv]\ndeps =\n    pytest\n    prices==1.0.0\ncommands = {command}\n"
     start(user, projects.PIP.but({"pyproject.toml": 'project = {name = "shop", version = "1"}\n', "tox.ini": tox}))
     user.edit("tox.ini", " +prices.*\n", "")
     assert "No module named 'prices'" in user.run().test_log

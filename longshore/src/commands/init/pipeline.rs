@@ -104,8 +104,8 @@ fn install_step(recipe: &Recipe, prefetch: &Prefetch, suffix: &str) -> String {
     let run = run_key(&[&start[..], &prefetch.commands[..]].concat());
     let sources = sources_key();
     format!(
-        "  # Only saves time: a trial installation in a scratch directory fills the package manager's cache. If that fails,
-  # the step still passes. It runs again when one of its `files` changes, and once a week.
+        "  # Only saves time: a trial installation in a scratch directory fills the package manager's cache. If that
+  # fails, the step still passes. It runs again when one of its `files` changes, and once a week.
   - name: install{suffix}
     from: setup{suffix}
 {sources}    cache:

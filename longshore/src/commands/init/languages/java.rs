@@ -33,7 +33,9 @@ const FORGET_INSTALLED: &str =
 const GRADLE_TASK: &str = r#"cat >prefetch.gradle <<'END'
 allprojects {
   tasks.register("prefetch") {
-    doLast { project.configurations.findAll { it.canBeResolved }*.incoming*.artifactView { lenient = true }*.files*.files }
+    doLast {
+      project.configurations.findAll { it.canBeResolved }*.incoming*.artifactView { lenient = true }*.files*.files
+    }
   }
 }
 END"#;

@@ -19,6 +19,8 @@ pub(super) struct Manifests<'a> {
     pub(super) pyproject: Value,
     /// Whether tox's settings name dependencies for the tests.
     pub(super) uses_tox: bool,
+    /// Whether tox also has a command for the tests that runs in every environment.
+    pub(super) has_tox_tests: bool,
     pub(super) extras: Vec<&'static str>,
     pub(super) groups: Vec<&'static str>,
     pub(super) poetry_groups: Vec<&'static str>,
@@ -37,6 +39,8 @@ impl<'a> Manifests<'a> {
         let pyproject = project.toml("pyproject.toml")?;
         let tox_deps = tox_setting(project, &pyproject, "deps")?;
         let uses_tox = !tox_deps.is_empty() || !tox_setting(project, &pyproject, "extras")?.is_empty();
+        // A line such as `py39: pytest` has a condition.
+        let is_test_command = |line: &String| line.contains("test") && !line.contains(": ");
         // What is named `dev` often adds linters and documentation tools, so it only counts if nothing is for tests.
         let select = |has: &dyn Fn(&str) -> bool| {
             let for_tests: Vec<&'static str> = FOR_TESTS.into_iter().filter(|name| has(name)).collect();
@@ -51,6 +55,7 @@ impl<'a> Manifests<'a> {
         let mut manifests = Self {
             project,
             uses_tox,
+            has_tox_tests: uses_tox && tox_setting(project, &pyproject, "commands")?.iter().any(is_test_command),
             extras: select(&|name| has_extra(project, &pyproject, name)),
             groups: select(&|name| !pyproject["dependency-groups"][name].is_null()),
             poetry_groups: select(&|name| !pyproject["tool"]["poetry"]["group"][name].is_null()),
@@ -174,7 +179,7 @@ impl<'a> Manifests<'a> {
         files.retain(|file| self.project.has(file));
         let note = |file: &&str| {
             let tool = if *file == "noxfile.py" { "nox" } else { "tox" };
-            format!("the commands and the other environments of {tool} in {}", self.project.in_repository(file))
+            format!("the other checks of {tool} in {}", self.project.in_repository(file))
         };
         files.iter().map(note).collect()
     }

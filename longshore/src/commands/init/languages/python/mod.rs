@@ -1,5 +1,5 @@
-//! Python projects, with pip, uv or Poetry. Each commit gets a new virtual environment, in which the project is
-//! installed as editable. The prefetch fills the package manager's cache, and discards its own environment.
+//! Python projects, with pip, tox, uv or Poetry. Each commit gets a new virtual environment. The prefetch fills the
+//! package manager's cache, and discards its own environment.
 //!
 //! [`manifests`] finds out what the tests need, and [`version`] chooses the version of Python.
 
@@ -16,12 +16,8 @@ use crate::render::format::in_shell;
 
 const JUNIT_FILE: &str = "/tmp/junit.xml";
 
-/// Outside the sources, where it cannot collide with an environment from the user's machine.
-const VENV: &str = "~/venv";
-const SCRATCH_VENV: &str = "./.venv";
-
 /// The tox environment of the image's Python, such as `py313`.
-const TOX_ENV: &str = r#"-e "py$(python -c 'import sys; print(*sys.version_info[:2], sep="")')""#;
+const CHOOSE_TOX_ENV: &str = r#"env=py$(python -c 'import sys; print(*sys.version_info[:2], sep="")')"#;
 
 /// The build plugins that take the package's version from Git's tags.
 const VERSION_PLUGINS: [&str; 5] =
@@ -89,26 +85,30 @@ pub(super) fn recipe(project: &Project) -> Result<Recipe, Failure> {
         // A build has an environment of its own, which gets the newest versions.
         dependencies.push(format!("{pip} install --target ./.build{}", words("", &for_build)));
     }
-    complete.push(if uses_django_runner {
-        "python manage.py test".to_owned()
+    // tox's own run also installs the project as tox is told to, and sets its variables.
+    let runs_tox = manifests.has_tox_tests && installer == Installer::Pip;
+    let has_report = !runs_tox && !uses_django_runner;
+    let test = if runs_tox {
+        vec![CHOOSE_TOX_ENV.to_owned(), "tox run -e $env --workdir ~/tox".to_owned()]
     } else {
-        format!("python -m pytest --junitxml={JUNIT_FILE}")
-    });
+        let pytest = format!("python -m pytest --junitxml={JUNIT_FILE}");
+        complete.push(if uses_django_runner { "python manage.py test".to_owned() } else { pytest });
+        [vec![environment(&manifests)], complete].concat()
+    };
 
-    let (create, create_scratch) = environments(&manifests);
-    let activate = |venv: &str| format!(". {venv}/bin/activate");
     let mut commands = Vec::new();
     if manifests.required_paths().next().is_some() && !manifests.requirements_read.is_empty() {
         commands.push(format!("{REMOVE_PATHS}{}", words("", &manifests.requirements_read)));
     }
-    commands.extend([create_scratch, activate(SCRATCH_VENV)].into_iter().chain(dependencies));
+    commands.push(scratch_environment(&manifests));
+    commands.extend(dependencies);
     let plugins = for_build.concat() + &project.text_for_guess("setup.py") + &project.text_for_guess("setup.cfg");
     Ok(Recipe {
         image: format!("python:{}", version::choose(project, &manifests.pyproject)?),
         setup: tools(&manifests, installer),
         prefetch: Some(Prefetch { files: cache_files(&manifests, installer), commands }),
-        test: [create, activate(VENV)].into_iter().chain(complete).collect(),
-        junit_files: (!uses_django_runner).then_some(JUNIT_FILE),
+        test,
+        junit_files: has_report.then_some(JUNIT_FILE),
         no_tests: (!manifests.has_tests()).then_some("no Python file has `test` in its path"),
         left_out: manifests.other_checks(),
         covers_subdirs: manifests.covers_subdirs(),
@@ -146,20 +146,27 @@ fn tools(manifests: &Manifests, installer: Installer) -> Vec<String> {
     let used =
         [("uv", installer == Installer::Uv), ("poetry", installer == Installer::Poetry), ("tox", manifests.uses_tox)];
     let install = |name| {
-        format!(
-            "python -m venv /opt/{name}\n/opt/{name}/bin/pip install {name}\nln -sf /opt/{name}/bin/{name} /usr/local/bin"
-        )
+        let venv = format!("/opt/{name}");
+        format!("python -m venv {venv}\n{venv}/bin/pip install {name}\nln -sf {venv}/bin/{name} /usr/local/bin")
     };
     used.into_iter().filter(|(_, is_used)| *is_used).map(|(name, _)| install(name)).collect()
 }
 
-/// The commands that create the environment of the tests, and that of the prefetch.
-fn environments(manifests: &Manifests) -> (String, String) {
-    if !manifests.uses_tox {
-        return (format!("python -m venv {VENV}"), format!("python -m venv {SCRATCH_VENV}"));
+/// The commands that create and activate the environment of the tests. It is outside the sources, where it cannot
+/// collide with an environment from the user's machine.
+fn environment(manifests: &Manifests) -> String {
+    let of_tox = format!("{CHOOSE_TOX_ENV}\ntox devenv -e $env --workdir ~/tox");
+    let create = if manifests.uses_tox { &of_tox } else { "python -m venv" };
+    format!("{create} ~/venv\n. ~/venv/bin/activate")
+}
+
+/// The same for the prefetch. It needs the same pip as the tests, because the format of pip's cache has changed.
+fn scratch_environment(manifests: &Manifests) -> String {
+    if manifests.uses_tox {
+        let create = "tox run -e $env --workdir .tox --notest --skip-pkg-install || true";
+        return format!("{CHOOSE_TOX_ENV}\n{create}\n. .tox/$env/bin/activate");
     }
-    let scratch = format!("tox run {TOX_ENV} --notest --skip-pkg-install || true\npython -m venv {SCRATCH_VENV}");
-    (format!("tox devenv {TOX_ENV} --workdir ~/tox {VENV}"), scratch)
+    "python -m venv .venv\n. .venv/bin/activate".to_owned()
 }
 
 fn with_pip(manifests: &Manifests) -> Installation {
