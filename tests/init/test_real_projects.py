@@ -80,7 +80,8 @@ def test_each_verdict_equals_that_of_plain_docker(user, project, request):
     if limit := request.config.getoption("breaks"):
         chosen = random.sample(chosen, min(limit, len(chosen)))
     likely = [name for name in chosen if name.endswith(edits.CODE[project.language]) or re.search(MANIFESTS, name)]
-    for names in [*([name] for name in likely), [name for name in chosen if name not in likely]]:
+    rest = [name for name in chosen if name not in likely]
+    for names in filter(None, [*([name] for name in likely), rest]):
         comparison.break_each(names)
     for what, name, edit in edits.others(project, files, second, random):
         comparison.compare(what, comparison.commit(edit), name and not re.search(MANIFESTS, name))
