@@ -163,7 +163,7 @@ fn parse(dir: &Path, text: &str) -> Result<Gitignore, String> {
 
 /// Whether a `\` precedes a letter or a digit, as in a Windows path. Those characters never need escaping, and the
 /// pattern `build\cache` would wrongly exclude `buildcache`.
-pub fn has_windows_separator(line: &str) -> bool {
+fn has_windows_separator(line: &str) -> bool {
     let mut chars = line.chars();
     !line.starts_with('#')
         && std::iter::from_fn(|| chars.find(|c| *c == '\\').map(|_| chars.next()))

@@ -37,7 +37,7 @@ pub use self::cache_files::hash as hash_files;
 pub use self::copied_lines::CommitLog;
 pub use self::directory::{Directory, Unfetched};
 pub use self::error::SourceError;
-pub use self::ignore_file::{IGNORE_FILE, check_not_ignored, has_windows_separator};
+pub use self::ignore_file::{IGNORE_FILE, check_not_ignored};
 pub use self::index::Indexes;
 pub use self::pack::{Packed, pack_path};
 pub use self::pipeline::Sources;
