@@ -1,7 +1,7 @@
 # The commands for developers. Each says what it installs first, can be repeated, and leaves nothing running.
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-long test-all test-chaos test-fleet test-web test-security test-init test-sandboxes test-harnesses test-forge test-runners test-scores test-hosts test-docker fuzz test-charts test-cluster test-dashboards test-platforms test-kernel test-compose test-packages package test-sim test-released bench lint fmt clean-services
+.PHONY: help build demo test test-long test-all test-chaos test-fleet test-web test-security test-init test-sandboxes test-harnesses test-forge test-runners test-scores test-hosts test-docker test-dockerfiles fuzz test-charts test-cluster test-dashboards test-platforms test-kernel test-compose test-packages package test-sim test-released bench lint fmt clean-services
 
 help: ## prints this list
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -34,7 +34,7 @@ test-web: ## tests the web UI in headless Chromium, `longshore up`, and the API;
 test-security: ## tests each promise of docs/security.md, and prints a table of the results; ROWS=short runs CI's subset
 	@scripts/test-security.sh $(ROWS)
 
-test-init: ## runs the pipelines of `longshore init` with the real tools of Python, Node, Rust and Go; ROWS=short runs CI's subset
+test-init: ## runs the pipelines of `longshore init` with the real tools, and compares real projects with plain Docker; ROWS=short runs CI's subset
 	@scripts/test-init.sh $(ROWS)
 
 test-sandboxes: ## tests the oldest and newest supported versions of E2B's Python SDK, also while parts of the fleet are killed; ROWS=short runs CI's subset
@@ -57,6 +57,9 @@ test-hosts: ## tests power cuts, full disks, busy registries and other host faul
 
 test-docker: ## tests `docker: true`, `push`, compose files and `longshore docker` with the Docker of Debian sid; ROWS=short runs CI's subset, with a stable Engine
 	@scripts/test-docker.sh $(ROWS)
+
+test-dockerfiles: ## compares the images found in random Dockerfiles with those that BuildKit resolves
+	@scripts/test-dockerfiles.sh
 
 fuzz: ## runs libFuzzer on each parser for ten minutes; FOR=60 TARGETS=proxy,rows runs less
 	@scripts/fuzz.sh $(or $(FOR),600) $(TARGETS)

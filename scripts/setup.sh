@@ -122,6 +122,7 @@ END
 ls /usr/share/maven | maven
 have go             | golang-go
 have dropbearkey    | dropbear-bin
+have wget           | wget
 ls /usr/lib/python3/dist-packages/aiohttp | python3-aiohttp
 END
     fi

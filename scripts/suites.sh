@@ -42,6 +42,7 @@ all() {
 - scores      test-scores
 - hosts       test-hosts
 - docker      test-docker
+- dockerfiles test-dockerfiles
 - sandboxes   test-sandboxes
 - harnesses   test-harnesses
 - dashboards  test-dashboards
