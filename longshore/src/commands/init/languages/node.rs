@@ -17,8 +17,8 @@ const CHECK_SCRIPTS: [&str; 6] = ["lint", "check", "typecheck", "type-check", "t
 
 /// The project's own scripts must not run in the prefetch. Its dependencies' scripts must: with `--ignore-scripts`,
 /// Yarn would cache a dependency from Git without building it, and no browser or binary would be cached.
-const REMOVE_SCRIPTS: &str = r#"find . -name package.json -exec node -e 'for (const file of process.argv.slice(1))
-  try { fs.writeFileSync(file, JSON.stringify({ ...require(file), scripts: undefined })) } catch { }' {} +"#;
+const REMOVE_SCRIPTS: &str = r"find . -name package.json -exec node -e 'for (const file of process.argv.slice(1))
+  try { fs.writeFileSync(file, JSON.stringify({ ...require(file), scripts: undefined })) } catch { }' {} +";
 
 struct PackageManager {
     program: &'static str,
