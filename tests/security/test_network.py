@@ -98,6 +98,14 @@ def test_the_operators_proxy_gets_only_requests_for_the_checked_host(run, longsh
     assert "other.test" not in world.requests() and "a malformed HTTP request was not sent" in ended.text
 
 
+def test_listed_hosts_bypass_the_proxy(run):
+    """The proxy invents no answer | the headers that curl prints for a listed host, also below a wildcard"""
+    ended = run(
+        GET + "-I https://packages.test/none https://a.cdn.test/none", {"allow": ["packages.test", "*.cdn.test"]}
+    )
+    assert ended.text.count("HTTP/1.1 404") == 2 and "HTTP/1.1 200" not in ended.text
+
+
 def test_the_worker_does_tls_for_a_client_that_asks_for_it(run, world):
     """Tools work through an allow list | HTTPS by BusyBox's wget, with and without the server's CA"""
     script, network = "wget -O- https://packages.test/hello", {"allow": ["packages.test"]}
