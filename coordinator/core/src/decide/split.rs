@@ -49,8 +49,12 @@ pub(super) fn continues_empty_part(run: &Run, step: usize) -> bool {
 }
 
 /// Whether a step has an instance for each part, and all the parts among the steps that it `uses` are empty. A step
-/// without such instances must run, because no other instance does its work.
+/// without such instances must run, because no other instance does its work. So must a part of another `split`, which
+/// has tests of its own.
 pub(super) fn is_paired_with_empty_part<'a>(run: &Run, step: usize, uses: impl Iterator<Item = &'a StepName>) -> bool {
+    if run.planned(step).spec.features.split.is_some() {
+        return false;
+    }
     let has_part = |name: &StepName| without_part(name) != name.as_str();
     let mut parts = uses.filter(|name| has_part(name) && has_part(&run.planned(step).name)).peekable();
     parts.peek().is_some() && parts.all(|name| run.named(name).is_some_and(|part| is_empty(run, part)))

@@ -154,6 +154,19 @@ fn the_child_of_a_part_without_tests_is_skipped_and_holds_up_no_step_or_retry() 
 }
 
 #[test]
+fn a_part_with_tests_of_its_own_runs_although_its_input_is_from_a_part_without() {
+    let mut core = TestCore::new();
+    core.join_newest("a", 4);
+    let (_, submitted) = core.submit_file(
+        "steps:
+        - {name: unit, run: x $@, split: {parts: 2, list: ls}, outputs: [/out]}
+        - {name: e2e, run: x $@, split: {parts: 2, list: ls}, inputs: [{from: unit, target: /in}]}",
+    );
+    let empty = core.hand_out(&submitted.jobs()[1].1, Outcome::Passed, outputs("", &[("split_empty", "true")]));
+    assert_eq!(names(&empty), ["e2e[part=2]"]);
+}
+
+#[test]
 fn parts_that_have_listed_different_tests_do_not_both_pass() {
     for (matrix, checksums, expected) in
         [("[1]", &["a", "b"][..], RunOutcome::Failed), ("[1, 2]", &["a", "a", "b", "b"], RunOutcome::Passed)]
