@@ -115,12 +115,13 @@ impl Images {
                 discard(&self.api, &snapshot).await?;
             }
         }
+        // Go on after an error, so that each image that was removed is pulled again.
+        let mut first_error = Ok(());
         for Damaged { id, tags, source } in &damaged {
             let tags: Vec<_> = tags.iter().map(Reference::to_string).collect();
             tracing::warn!(%source, ?tags, "an image lacks the blobs of its layers, so it is removed and pulled again");
-            discard(&self.api, id).await?;
+            first_error = first_error.and(discard(&self.api, id).await);
         }
-        let mut first_error = Ok(());
         for image in &damaged {
             first_error = first_error.and(self.pull_back(image).await);
         }
