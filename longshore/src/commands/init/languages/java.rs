@@ -115,7 +115,9 @@ fn gradle_release(project: &Project, scripts: &str) -> u32 {
 
 /// The release that `.java-version` or `.sdkmanrc` names.
 fn pinned_release(project: &Project) -> Option<u32> {
-    let of_jenv = release_after(&project.text_for_guess(".java-version"), "");
+    // jenv's names can begin with a vendor and a word size, as in `temurin64-21.0.1`.
+    let name = project.text_for_guess(".java-version");
+    let of_jenv = release_after(&name, "64-").or_else(|| release_after(&name, ""));
     of_jenv.or_else(|| release_after(&project.text_for_guess(".sdkmanrc"), "java=")).map(supported)
 }
 
