@@ -58,9 +58,10 @@ def unpack(language, package, version, to):
             (root,) = (work / "files").iterdir()
         shutil.copytree(root, to, dirs_exist_ok=True)
     run("chmod", "-R", "u+w,a+rX", ".", cwd=to)
-    # Publishing a crate rewrites its manifest, and keeps the author's.
+    # Publishing a crate rewrites its manifest, and keeps the author's. The lock file belongs to the rewritten one.
     if language == "rust":
         (to / "Cargo.toml.orig").replace(to / "Cargo.toml")
+        (to / "Cargo.lock").unlink(missing_ok=True)
 
 
 def fetch_dependencies(language, source):

@@ -80,7 +80,7 @@ PROJECTS = [
         "rust",
         "with_builtin_macros",
         ("0.0.3", "0.1.0"),
-        "cargo test --workspace $([ ! -f Cargo.lock ] || echo --locked)",
+        "cargo test --workspace",
         CARGO_VERSION,
         dependency=("Cargo.toml", r"\[dependencies.proc_macros\][^\[]*"),
         members={"src": "with_builtin_macros-proc_macros"},
