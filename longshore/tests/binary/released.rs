@@ -214,6 +214,17 @@ fn format_12_as_released_has_its_unanswered_rows_its_restart_and_its_large_row()
 }
 
 #[test]
+fn format_13_has_its_exported_sources_and_its_part_without_tests() {
+    let sandbox = opened("format-13");
+    let text = |args: &[&str]| printed(&sandbox, args);
+    assert!(text(&["replay", "last"]).contains("format-13  same"));
+    assert!(text(&["why", "last", "build"]).contains("all its sources count"));
+    let shown = text(&["show", "last"]);
+    assert_eq!(shown.matches("skipped because of a part without tests").count(), 1, "{shown}");
+    assert_eq!(text(&["logs", "last", "deploy"]), "deployed\n");
+}
+
+#[test]
 fn a_missing_damaged_or_outdated_index_is_made_again() {
     let sandbox = opened("format-5");
     let listed = printed(&sandbox, &["ls"]);
