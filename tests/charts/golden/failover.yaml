@@ -34,7 +34,7 @@ spec:
         app.kubernetes.io/component: worker
         longshore/pool: default
       annotations:
-        checksum/secret: 9b6275d170539da908a93c072bc5683e9623377c870ce258cbc0e89a17d74b3b
+        checksum/secret: edd7e188fc8a1cf5d91291f6b7c0734a02a785218b51be8140479f7d053aee21
         prometheus.io/scrape: 'true'
         prometheus.io/path: /metrics
         prometheus.io/port: '9464'
@@ -367,7 +367,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: coordinator
       annotations:
-        checksum/secret: 9b6275d170539da908a93c072bc5683e9623377c870ce258cbc0e89a17d74b3b
+        checksum/secret: edd7e188fc8a1cf5d91291f6b7c0734a02a785218b51be8140479f7d053aee21
     spec:
       serviceAccountName: fleet-longshore
       automountServiceAccountToken: false

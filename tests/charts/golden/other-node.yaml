@@ -34,7 +34,7 @@ spec:
         app.kubernetes.io/component: worker
         longshore/pool: default
       annotations:
-        checksum/secret: 52071a23261ba307463ca4f02c145abf65d7760b2add5a772eaa446ed0865ac1
+        checksum/secret: 7e6b28b31f6c65cd34bdae0d045f285b15d54d17b3fbc48a202a0c16c05a0839
         prometheus.io/scrape: 'true'
         prometheus.io/path: /metrics
         prometheus.io/port: '9000'
@@ -216,7 +216,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: coordinator
       annotations:
-        checksum/secret: 52071a23261ba307463ca4f02c145abf65d7760b2add5a772eaa446ed0865ac1
+        checksum/secret: 7e6b28b31f6c65cd34bdae0d045f285b15d54d17b3fbc48a202a0c16c05a0839
     spec:
       serviceAccountName: fleet-longshore
       automountServiceAccountToken: false

@@ -34,7 +34,7 @@ spec:
         app.kubernetes.io/component: worker
         longshore/pool: default
       annotations:
-        checksum/secret: e56493a57dad9555d2009d1e9c483ba3ddcfb00d8ed64e9f17241d09aff36d78
+        checksum/secret: e08fdee0f68f8bd913934bd01501058e7a1b7fb932bf229c8b27bc2628c731cf
         prometheus.io/scrape: 'true'
         prometheus.io/path: /metrics
         prometheus.io/port: '9464'
@@ -344,7 +344,7 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/component: coordinator
       annotations:
-        checksum/secret: e56493a57dad9555d2009d1e9c483ba3ddcfb00d8ed64e9f17241d09aff36d78
+        checksum/secret: e08fdee0f68f8bd913934bd01501058e7a1b7fb932bf229c8b27bc2628c731cf
     spec:
       serviceAccountName: fleet-longshore
       automountServiceAccountToken: false
