@@ -4,12 +4,16 @@ use longshore_repositories::forges::Registration;
 use longshore_supervisor::calls::Start;
 use serde_json::{Value, json};
 
-use crate::cache;
 use crate::fleet::script;
 use crate::profile::Profile;
 
 /// By this tag a new leader finds the program among a sandbox's processes.
 pub(crate) const TAG: &str = "runner";
+
+/// The ports at which the cache's relay listens for the job and for the coordinator. They are above Linux's ephemeral
+/// ports.
+const JOB_PORT: u16 = 61731;
+pub(crate) const COORDINATOR_PORT: u16 = 61732;
 
 const TOOL_CACHE: &str = "/opt/hostedtoolcache";
 
@@ -34,7 +38,7 @@ pub(crate) fn of(profile: &Profile, registration: Registration) -> Start {
         variables.push(("LONGSHORE_CONFIG", config_with_agent(profile).to_string()));
         variables.push(("LONGSHORE_CONFIG_WITHOUT_AGENT", config_without_agent(profile).to_string()));
         let address = if profile.label.docker { "0.0.0.0" } else { "127.0.0.1" };
-        arguments.extend([address.to_owned(), cache::JOB_PORT.to_string(), cache::COORDINATOR_PORT.to_string()]);
+        arguments.extend([address.to_owned(), JOB_PORT.to_string(), COORDINATOR_PORT.to_string()]);
         if !profile.label.docker {
             arguments.extend([ENGINE_SOCKET, SANDBOX_IMAGE].map(str::to_owned));
         }
@@ -50,7 +54,7 @@ pub(crate) fn of(profile: &Profile, registration: Registration) -> Start {
 
 /// The address of the cache service for a job's steps.
 pub(crate) fn cache_url(profile: &Profile) -> String {
-    format!("http://{}:{}/", sandbox_host(profile), cache::JOB_PORT)
+    format!("http://{}:{JOB_PORT}/", sandbox_host(profile))
 }
 
 fn sandbox_host(profile: &Profile) -> &'static str {

@@ -18,8 +18,7 @@ use tempfile::TempDir;
 use walkdir::WalkDir;
 
 use super::cache_files;
-use super::copied_lines::CommitLog;
-use super::directory::{Directory, ENTRY_COST, Origin, Unfetched};
+use super::directory::{CommitLog, Directory, ENTRY_COST, Origin, Unfetched};
 use super::error::SourceError;
 use super::pipeline::Sources;
 

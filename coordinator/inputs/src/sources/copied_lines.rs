@@ -4,13 +4,11 @@
 
 use std::cell::OnceCell;
 use std::collections::HashSet;
-use std::fmt::Debug;
 use std::path::{Path, PathBuf};
 
 use longshore_protocol::encoding::decode_lines;
 
-use super::directory::{Directory, Origin};
-use super::ignore_file::IGNORE_FILE;
+use super::directory::{Directory, IGNORE_FILE, Origin};
 use super::work_tree::{self, GitFiles};
 
 /// The line with which `init` began the file.
@@ -29,13 +27,6 @@ const CHANGED_LINES: [&str; 9] = [
     "--no-textconv",
     "--no-show-signature",
 ];
-
-/// The history of a checkout, which has no `.git` of its own.
-pub trait CommitLog: Debug + Send + Sync {
-    /// Runs `git log` with `options` for one file, whose path is relative to the checkout's root. Returns `None` after
-    /// any failure. Blocks until Git has ended.
-    fn log(&self, options: &[&str], file: &Path) -> Option<Vec<u8>>;
-}
 
 /// Who wrote a line of an ignore file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,6 +2,7 @@
 //! project.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,8 +10,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use longshore_protocol::encoding::decode;
 
-use super::copied_lines::CommitLog;
-use super::error::SourceError;
+/// The name of the file that lists what a source directory leaves out.
+pub const IGNORE_FILE: &str = ".longshoreignore";
 
 /// The cost of visiting one directory entry, as the number of bytes that could be read in the same time.
 pub(super) const ENTRY_COST: u64 = 16 * 1024;
@@ -49,6 +50,13 @@ pub(super) enum Origin {
     Upload,
     /// A commit of a connected repository.
     Checkout(Option<Arc<dyn CommitLog>>),
+}
+
+/// The history of a checkout, which has no `.git` of its own.
+pub trait CommitLog: Debug + Send + Sync {
+    /// Runs `git log` with `options` for one file, whose path is relative to the checkout's root. Returns `None` after
+    /// any failure. Blocks until Git has ended.
+    fn log(&self, options: &[&str], file: &Path) -> Option<Vec<u8>>;
 }
 
 #[derive(Debug)]
@@ -111,18 +119,6 @@ impl Directory {
         let Some(Bounds { root, .. }) = &self.bounds else { return real };
         // Always report "not found", because different errors would reveal what exists outside the root.
         real.ok().filter(|real| real.starts_with(root)).ok_or_else(|| ErrorKind::NotFound.into())
-    }
-
-    /// Resolves the symbolic links in the path of a source directory or build context. Links inside such a directory
-    /// are never followed.
-    pub(super) fn real_directory(&self, path: &str) -> Result<PathBuf, SourceError> {
-        let path = self.base.join(path);
-        match self.follow(&path) {
-            Ok(real) if real.is_dir() => Ok(real),
-            Ok(_) => Err(SourceError::NotADirectory { path }),
-            Err(error) if error.kind() == ErrorKind::NotFound => Err(SourceError::Missing { path }),
-            Err(error) => Err(SourceError::Unreadable { source_dir: path.clone(), path, error }),
-        }
     }
 
     /// Reads a whole configuration file.

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use longshore_protocol::StepName;
 
-use super::directory::Directory;
-use super::ignore_file::{IGNORE_FILE, IgnoreFileError, rule_for};
+use super::directory::{Directory, IGNORE_FILE};
+use super::ignore_file::{IgnoreFileError, rule_for};
 
 /// Why the directories of a pipeline cannot be packed.
 #[derive(Debug, thiserror::Error)]

@@ -15,10 +15,7 @@ use longshore_protocol::encoding::{SAVE_AS_UTF8, decode_lines};
 use walkdir::{DirEntry, WalkDir};
 
 use super::copied_lines::{Author, Doubtful, InitFile};
-use super::directory::Directory;
-
-/// The name of the file that lists what a source directory leaves out.
-pub const IGNORE_FILE: &str = ".longshoreignore";
+use super::directory::{Directory, IGNORE_FILE};
 
 /// An ignore file cannot be used.
 #[derive(Debug, thiserror::Error)]

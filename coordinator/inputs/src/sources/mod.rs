@@ -34,10 +34,9 @@ mod work_tree;
 
 pub use self::archive::{Archive, NotPacked, Uploaded};
 pub use self::cache_files::hash as hash_files;
-pub use self::copied_lines::CommitLog;
-pub use self::directory::{Directory, Unfetched};
+pub use self::directory::{CommitLog, Directory, IGNORE_FILE, Unfetched};
 pub use self::error::SourceError;
-pub use self::ignore_file::{IGNORE_FILE, check_not_ignored};
+pub use self::ignore_file::check_not_ignored;
 pub use self::index::Indexes;
 pub use self::pack::{Packed, pack_path};
 pub use self::pipeline::Sources;

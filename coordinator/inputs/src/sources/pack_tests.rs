@@ -9,7 +9,7 @@ use tar::EntryType;
 
 use super::*;
 use crate::sources::content::{self, GitDirs};
-use crate::sources::ignore_file::IGNORE_FILE;
+use crate::sources::directory::IGNORE_FILE;
 
 fn pack(dir: &Path) -> Result<Packed, SourceError> {
     super::pack(&Directory::own(dir.to_owned()), dir, None)

@@ -14,7 +14,7 @@ use super::directory::{Directory, PARSED_BYTE_COST};
 use super::error::{SourceError, in_scratch};
 use super::index::Indexes;
 use super::pack::{self, Packed};
-use super::selection::Selections;
+use super::selection::{Selections, real_directory};
 use super::tar_file::TAR_HEADER_BYTES;
 use super::tree::{Options, Tree};
 use super::{builds, cache_files, content, row_files};
@@ -143,7 +143,7 @@ impl Sources {
         build: &Build,
         git_dirs: GitDirs,
     ) -> Result<&(Packed, BlobHash), SourceError> {
-        Ok(match self.contexts.entry((base.real_directory(&build.path)?, build.file.clone())) {
+        Ok(match self.contexts.entry((real_directory(base, &build.path)?, build.file.clone())) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
                 let packed = pack::pack(base, &new.key().0, Some(&build.file))?;

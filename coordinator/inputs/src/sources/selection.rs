@@ -26,7 +26,7 @@ pub(super) struct Selections(BTreeMap<PathBuf, Arc<GitFiles>>);
 
 impl Selections {
     pub(super) fn of(&mut self, base: &Directory, source: &SourceDir) -> Result<Selection, SourceError> {
-        let dir = base.real_directory(&source.path)?;
+        let dir = real_directory(base, &source.path)?;
         // A checkout has only committed files, and an archive has only those that its sender chose.
         if source.files == SourceFiles::All || base.is_bounded() {
             return Ok(Selection { dir, listed: None });
@@ -36,6 +36,18 @@ impl Selections {
             self.0.insert(dir.clone(), Arc::new(listed));
         }
         Ok(Selection { listed: self.0.get(&dir).cloned(), dir })
+    }
+}
+
+/// Resolves the symbolic links in the path of a source directory or build context. Links inside such a directory are
+/// never followed.
+pub(super) fn real_directory(base: &Directory, path: &str) -> Result<PathBuf, SourceError> {
+    let path = base.path().join(path);
+    match base.follow(&path) {
+        Ok(real) if real.is_dir() => Ok(real),
+        Ok(_) => Err(SourceError::NotADirectory { path }),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Err(SourceError::Missing { path }),
+        Err(error) => Err(SourceError::Unreadable { source_dir: path.clone(), path, error }),
     }
 }
 

@@ -2,11 +2,9 @@
 
 use std::cmp::Reverse;
 use std::future::ready;
-use std::io;
 use std::ops::Range;
 
-use futures_util::stream::{self, BoxStream};
-use futures_util::{StreamExt as _, TryStreamExt as _};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use longshore_documents::random;
 use longshore_documents::repositories::{CacheEntries, CacheEntry};
 use longshore_pipeline::size_bytes;
@@ -19,7 +17,7 @@ use tokio_util::bytes::Bytes;
 
 use super::error::CacheError;
 use super::scopes::Scopes;
-use super::uploads::{Archive, Name};
+use super::uploads::{Archive, Name, Pieces};
 use crate::fleet::Fleet;
 use crate::layers::key_of;
 
@@ -137,8 +135,6 @@ impl Entries<'_> {
         self.prefix_of(&self.scopes.own) + &key_of(&[&name.key, &name.version])
     }
 }
-
-pub(super) type Pieces = BoxStream<'static, io::Result<Bytes>>;
 
 /// For each key in turn: the entry with that key, or else the newest entry whose key begins with it.
 fn best_match(entries: &[CacheEntry], keys: &[&str]) -> Option<usize> {

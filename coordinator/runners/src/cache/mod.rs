@@ -44,10 +44,6 @@ use crate::error::{Result, RunnerError};
 use crate::fleet::{Fleet, retrying};
 use crate::runner::{Runner, Shared};
 
-/// The ports at which the relay listens for the job and for the coordinator. They are above Linux's ephemeral ports.
-pub(crate) const JOB_PORT: u16 = 61731;
-pub(crate) const COORDINATOR_PORT: u16 = 61732;
-
 /// How many connections of one job are served at once. A client uploads an archive in up to 32 parallel requests.
 const CONNECTIONS_MAX: usize = 128;
 
@@ -110,7 +106,7 @@ async fn accept(fleet: &Fleet, sandbox: &Arc<Sandbox>) -> Box<dyn Socket> {
     let mut failing_since = Instant::now();
     loop {
         if let Ok((_, connection)) =
-            fleet.sandboxes.ask(&Arc::clone(sandbox).into(), &Call::Port(COORDINATOR_PORT)).await
+            fleet.sandboxes.ask(&Arc::clone(sandbox).into(), &Call::Port(command::COORDINATOR_PORT)).await
         {
             let mut socket = connection.into_socket();
             if socket.read_u8().await.is_ok() {

@@ -8,15 +8,16 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use axum::body::Body;
+use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use longshore_documents::random;
 use longshore_storage::blobs::Blobs;
 use serde::{Deserialize, Serialize};
 use tokio::fs::{self, File};
 use tokio::io::AsyncWriteExt as _;
+use tokio_util::bytes::Bytes;
 use tokio_util::io::ReaderStream;
 
-use super::entries::Pieces;
 use super::error::CacheError;
 use crate::layers::key_of;
 
@@ -53,6 +54,8 @@ pub(super) enum Part<'a> {
     /// By an id, whose position a [list](Uploads::set_order) gives later.
     Block(&'a [u8]),
 }
+
+pub(super) type Pieces = BoxStream<'static, io::Result<Bytes>>;
 
 /// A complete upload.
 pub(super) struct Archive {
