@@ -69,7 +69,7 @@ web api|ci|sandboxes
 e2b api|web|ci
 ci axum|sandboxes
 sandboxes axum|ci
-runners axum|ci
+runners api|web|e2b|ci
 client axum|storage
 END
     echo 'layers: no front end imports another'
