@@ -1,7 +1,7 @@
-//! The documents of format 12 can be read without loss. The fixture has rows of the table `documents`, copied from a
-//! coordinator while it served a real Gitea.
+//! The documents of formats 12 and 13 can be read without loss. The fixtures have rows of the table `documents`, copied
+//! from a coordinator while it served a real Gitea.
 
-use longshore_documents::repositories::{RunnersViews, TakenJobs};
+use longshore_documents::repositories::{CacheEntries, RunnersViews, TakenJobs};
 use longshore_storage::store::documents::Collection;
 use serde_json::Value;
 
@@ -22,4 +22,9 @@ fn format_12_has_runners_layers_queued_jobs_and_taken_jobs() {
     check::<Layers>(&fixture);
     check::<RunnersViews>(&fixture);
     check::<TakenJobs>(&fixture);
+}
+
+#[test]
+fn format_13_has_the_entries_of_actions_cache() {
+    check::<CacheEntries>(&serde_json::from_str(include_str!("../fixtures/format-13.json")).unwrap());
 }
