@@ -11,7 +11,7 @@ pub(crate) struct Seen {
     pub(crate) reached: Vec<String>,
     /// The refused destinations, each with a reason for the step's author.
     pub(crate) refused: BTreeMap<String, String>,
-    /// Likewise for the allowed destinations whose last connection could not be made.
+    /// The allowed destinations whose last connection could not be made, each with the reason.
     pub(crate) failed: BTreeMap<String, String>,
 }
 

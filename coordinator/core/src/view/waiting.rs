@@ -16,7 +16,7 @@ pub enum WaitsFor {
     Steps(Vec<StepName>),
     /// The step is waiting for an older run in the same concurrency group to end.
     Run(RunId),
-    /// The step is waiting for an equal step of this run, which has different sources, to fill the cache (P36).
+    /// The step is waiting for an equal step of the given run, which has different sources, to fill the cache (P36).
     EqualStep(RunId),
     /// A person's approval.
     Approval,
