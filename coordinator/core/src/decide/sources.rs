@@ -19,7 +19,8 @@ const DEFERRAL_MAX_MS: Millis = 10 * 60 * 1000;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Deferral {
     attempt: AttemptKey,
-    until: Millis,
+    /// When the step stops waiting. `None` once it has.
+    until: Option<Millis>,
 }
 
 /// The progress of checking whether a cached snapshot can be updated to a waiting step's source files.
@@ -108,17 +109,17 @@ impl Core {
         if !may_be_updated || planned.queue_timeout_ms.is_some() || run.pipeline.timeout_ms.is_some() {
             return false;
         }
-        let deferral = *self.deferrals.entry((id, index)).or_insert(Deferral { attempt, until: now + DEFERRAL_MAX_MS });
-        let waits = deferral.attempt == attempt && now < deferral.until;
-        if waits {
-            self.timers.insert((deferral.until, id, index));
-        }
-        waits
+        let first = Deferral { attempt, until: Some(now + DEFERRAL_MAX_MS) };
+        let deferral = self.deferrals.entry((id, index)).or_insert(first);
+        deferral.until = deferral.until.filter(|until| deferral.attempt == attempt && now < *until);
+        let Some(until) = deferral.until else { return false };
+        self.timers.insert((until, id, index));
+        true
     }
 
     /// The run whose equal step a step is waiting for, if any.
     pub(crate) fn deferred_to(&self, id: RunId, index: usize) -> Option<RunId> {
-        let attempt = self.deferrals.get(&(id, index))?.attempt;
+        let attempt = self.deferrals.get(&(id, index)).filter(|deferral| deferral.until.is_some())?.attempt;
         let key = self.state.runs[&id].cache_key(index)?;
         (self.equal.running(&key) == Some(attempt)).then_some(attempt.run)
     }
