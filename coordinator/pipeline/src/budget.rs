@@ -47,6 +47,10 @@ impl Budget {
         Ok(())
     }
 
+    pub(super) fn is_used_up(&self) -> bool {
+        self.spent.load(Relaxed) > UNITS_MAX
+    }
+
     /// Charges the budget for an expression and for the values that it names, before the expression is evaluated.
     pub(super) fn begin(&self, code: &str, context: &BTreeMap<&str, Value>) -> Result<(), String> {
         self.spend(PER_EXPRESSION + PER_CODE_BYTE * code.len())?;

@@ -51,7 +51,8 @@ impl RowValue {
         let json = raw.get();
         match json.as_bytes().first() {
             Some(b'n') => Value::UNDEFINED,
-            Some(b'"') => serde_json::from_str::<String>(json).map_or(Value::UNDEFINED, Value::from),
+            // Half of a surrogate pair has no form in UTF-8. The zero byte keeps such a text out of a command.
+            Some(b'"') => Value::from(serde_json::from_str(json).unwrap_or_else(|_| format!("\0{json}"))),
             Some(b'{' | b'[') if depth < DEPTH_MAX => {
                 Value::from_object(Self { json: json.into(), depth, fields: OnceLock::new(), items: OnceLock::new() })
             }

@@ -1,12 +1,13 @@
 //! Evaluates the [deferred](Deferred) parts of a step, once the steps that they refer to are settled.
 
-use std::cell::{OnceCell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use indexmap::IndexMap;
 use longshore_protocol::StepName;
+use longshore_protocol::features::ROW_VARIABLE;
 use longshore_protocol::job::{Command, StepSpec};
 use minijinja::value::Serde;
 use minijinja::{Environment, ErrorKind, UndefinedBehavior, Value, filters, tests};
@@ -116,6 +117,12 @@ pub struct Scope<'a> {
     translated: RefCell<BTreeMap<(String, bool), String>>,
     /// See [`Self::blamed`].
     blamed: RefCell<Vec<&'a StepName>>,
+    /// See [`Self::blames_field`].
+    blames_field: Cell<bool>,
+    /// The longest result so far, with its expression. A result with a zero byte counts as longer than any other.
+    heaviest: RefCell<Option<(usize, String)>>,
+    /// Whether an expression has had no result.
+    has_failed: Cell<bool>,
 }
 
 impl<'a> Scope<'a> {
@@ -139,6 +146,9 @@ impl<'a> Scope<'a> {
             environment,
             translated: RefCell::default(),
             blamed: RefCell::default(),
+            blames_field: Cell::new(false),
+            heaviest: RefCell::default(),
+            has_failed: Cell::new(false),
         }
     }
 
@@ -200,7 +210,7 @@ impl<'a> Scope<'a> {
 
     /// Binds `row` to this JSON object for later evaluations.
     pub fn enter_row(&mut self, json: &str) -> Result<(), String> {
-        self.context.insert(ROW, RowValue::of_row(json)?);
+        self.context.insert(ROW, RowValue::of_row(json).inspect_err(|_| self.blames_field.set(true))?);
         Ok(())
     }
 
@@ -224,6 +234,10 @@ impl<'a> Scope<'a> {
     /// Renders the command, if it was deferred, and the deferred environment variables. The results are checked
     /// together with the rest of `spec`.
     pub fn command_and_env(&self, spec: &StepSpec) -> Result<(Option<Command>, IndexMap<String, String>), String> {
+        self.checked_command_and_env(spec).map_err(|reason| self.blame_unpassable(reason))
+    }
+
+    fn checked_command_and_env(&self, spec: &StepSpec) -> Result<(Option<Command>, IndexMap<String, String>), String> {
         let bytes = limits::text_bytes(spec);
         // Charge for the command and the environment, because each instance gets a copy of them.
         self.budget.spend(bytes / 4 + spec.env.len() * PER_ITEM)?;
@@ -253,6 +267,33 @@ impl<'a> Scope<'a> {
     /// needs a field that the row lacks.
     pub fn blamed(&self) -> Vec<&'a StepName> {
         self.blamed.borrow().clone()
+    }
+
+    /// After an expression has failed, whether a field of the row is to blame, because it is too long or has bytes that
+    /// no argument can have.
+    pub fn blames_field(&self) -> bool {
+        self.blames_field.get()
+    }
+
+    /// The text that the pipeline itself has in a command was checked at submission. So if all expressions have a
+    /// result and the command is refused, the result with a zero byte or else the longest one is to blame.
+    fn blame_unpassable(&self, reason: String) -> String {
+        let Some((weight, code)) = self.heaviest.take().filter(|_| !self.has_failed.get()) else { return reason };
+        self.blame_reads(&code);
+        match (self.blames_field(), weight) {
+            (false, _) => reason,
+            (true, usize::MAX) => format!(
+                "{OPEN} {code} {CLOSE} has a zero byte or is not valid Unicode, so it cannot be an argument or a \
+                 variable; read it from ${ROW_VARIABLE}"
+            ),
+            (true, _) => format!("{reason}; read a long field from ${ROW_VARIABLE}"),
+        }
+    }
+
+    /// Blames everything that an expression reads.
+    fn blame_reads(&self, code: &str) {
+        self.blame(code, &Failure::Other(String::new()));
+        self.blames_field.set(row_value::uses_row(code));
     }
 
     fn blame(&self, code: &str, failure: &Failure) {
@@ -298,13 +339,33 @@ impl<'a> Scope<'a> {
     /// expression for each row would cost far more.
     fn text_of(&self, code: &str) -> Result<String, String> {
         let field = row_value::only_field(code).and_then(|name| self.context.get(ROW)?.get_attr(name).ok());
-        match field.and_then(|field| expression::text_of(&field).ok()) {
-            Some(text) => self.budget.spend(PER_ITEM + text.len()).map(|()| text),
-            None => self.evaluate(code, false, expression::text_of),
+        let text = match field.and_then(|field| expression::text_of(&field).ok()) {
+            Some(text) => self.budget.spend(PER_ITEM + text.len()).map(|()| text)?,
+            None => self.evaluate(code, false, expression::text_of)?,
+        };
+        let weight = if text.contains('\0') { usize::MAX } else { text.len() };
+        let mut heaviest = self.heaviest.borrow_mut();
+        if heaviest.as_ref().is_none_or(|(most, _)| weight > *most) {
+            *heaviest = Some((weight, code.to_owned()));
         }
+        Ok(text)
     }
 
     fn evaluate<T>(
+        &self,
+        code: &str,
+        is_condition: bool,
+        convert: fn(&Value) -> Result<T, Failure>,
+    ) -> Result<T, String> {
+        self.result_of(code, is_condition, convert).inspect_err(|_| {
+            self.has_failed.set(true);
+            if self.budget.is_used_up() {
+                self.blame_reads(code);
+            }
+        })
+    }
+
+    fn result_of<T>(
         &self,
         code: &str,
         is_condition: bool,

@@ -44,11 +44,6 @@ impl<'a> Fields<'a> {
         if json == "null" {
             return Err(format!("`{path}` is null{hint}"));
         }
-        // Reject a string that contains a NUL character. Only strings with a `\u` escape need to be decoded for this
-        // check.
-        if json.starts_with('"') && json.contains("\\u") && text(path, json)?.contains('\0') {
-            return Err(format!("`{path}` contains a NUL character, which arguments and variables cannot have"));
-        }
         Ok(())
     }
 

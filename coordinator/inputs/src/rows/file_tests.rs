@@ -159,7 +159,6 @@ fn what_is_wrong_is_refused_with_its_line() {
         ("t", b"id,a\n\"x\",\"1\n2\"\n ,3", keyed, "line 4: the key `id` is empty"),
         ("t", b"{\"id\":1,\"m\":{\"x\":0}}\n{\"id\":2,\"m\":{}}", used, "line 2: the row has no field `m.x`"),
         ("t", b"{\"id\":1,\"m\":{\"x\":null}}", used, "line 1: `m.x` is null"),
-        ("t", b"{\"id\":1,\"m\":{\"x\":\"\\u0000\"}}", used, "line 1: `m.x` contains a NUL"),
         ("t", b"{}\n{\"a\":1\n{}\n", plain, "line 2: the row is not valid JSON: expected `,` or `}` in line 3"),
         ("t", b"{}\n{\"a\":\"b\n{}\n", plain, "line 2: the row is not valid JSON: control character"),
         ("t", b"{\"a\":1 2}", plain, "line 1: the row is not valid JSON"),

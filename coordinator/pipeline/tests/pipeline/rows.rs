@@ -130,7 +130,8 @@ fn no_row_harms_the_coordinator() {
     let deep = format!("{}{}", "[".repeat(20_000), "]".repeat(20_000));
     assert_eq!(rendered("row.a == row.b", &format!(r#"{{"a":{deep},"b":{deep}}}"#)).as_deref(), Ok("true"));
     assert!(rendered("row.a", &format!(r#"{{"a":"{}"}}"#, "x".repeat(200_000))).unwrap_err().contains("Linux takes"));
-    assert!(rendered("row.a", r#"{"a":"\u0000"}"#).unwrap_err().contains("NUL"));
+    assert!(rendered("row.a", r#"{"a":"\u0000"}"#).unwrap_err().contains("zero byte"));
+    assert!(rendered("row.a | default('')", r#"{"a":"\ud83d"}"#).unwrap_err().contains("not valid Unicode"));
     let nothing = Deferred::default();
     let mut scope = Scope::new(&nothing, |_| StepResult { outcome: "passed", values: None });
     for wrong in ["", "[]", "{", "{} {}"] {
