@@ -194,6 +194,9 @@ pub struct AttemptResult {
     /// name only for a step of the same data set row, whose answer is then wrong (P32).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lacks_input_from: Option<Box<StepName>>,
+    /// Set if a data set row is, or may be, to blame for an `error` or `infra` outcome (P37).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub row_fault: Option<crate::features::RowFault>,
     /// The files and values that the attempt produced, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outputs: Option<Box<Outputs>>,
@@ -228,6 +231,7 @@ impl AttemptResult {
             other_images: ImageContents::new(),
             rate_limited_image: None,
             lacks_input_from: None,
+            row_fault: None,
             outputs: None,
             container_use: None,
             observed: None,

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::capabilities::Capabilities;
 use crate::capacity::{Size, millicpus};
-use crate::features::{Build, Features};
+use crate::features::{Build, Features, StartControl};
 use crate::hashes::{Blob, BlobHash, ImageHash};
 use crate::ids::{Attempt, Epoch, ExecutionId, PoolName, RunId, Shard, StepName};
 use crate::pull::ImageRules;
@@ -53,6 +53,10 @@ pub struct Job {
     /// How the worker gets the step's images. Workers before 0.4.0 ignore this.
     #[serde(default, skip_serializing_if = "ImageRules::is_empty")]
     pub images: ImageRules,
+    /// Set if a row's step has failed to start before (P37). Workers before 0.5.0 ignore this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(skip)]
+    pub control: Option<Box<StartControl>>,
     /// When the coordinator dispatched the job, ms since the Unix epoch, for the latency from queue to start.
     pub dispatched_at_ms: u64,
 }

@@ -142,8 +142,8 @@ pub enum InfraCause {
     /// A row's command reported that the row could not be scored. The row is retried after a longer pause, and these
     /// retries are counted separately from infrastructure failures.
     Unscored,
-    /// A row's command passed, but the output values that it wrote cannot be parsed. This counts as a fault of the
-    /// evaluation script, not as a failed row. The row is not retried.
+    /// A row's command passed, but the output values that it wrote cannot be parsed. The row is not retried. Only
+    /// workers before 0.5.0 report this; later ones report a failed row (P37).
     InvalidValues,
 }
 

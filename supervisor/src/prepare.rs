@@ -46,6 +46,7 @@ pub(crate) fn prepare(start: &StartCommand) -> Result<ExecPlan, CannotStart> {
         groups: identity.groups,
         has_terminal: false,
         keeps_orphans: false,
+        only_starts: start.guards.only_starts,
     })
 }
 

@@ -171,9 +171,9 @@ class Host:
 
 
 @contextmanager
-def own_host(user, store="overlay2", inodes=20_000, programs=None):
+def own_host(user, store="overlay2", inodes=20_000, programs=None, size="512M"):
     """`programs` is a directory in which the Engine looks for programs first."""
-    with loop_disk("512M", inodes) as disk:
+    with loop_disk(size, inodes) as disk:
         host = Host(user, disk, store, programs)
         try:
             host.install()

@@ -77,7 +77,7 @@ def test_a_retry_after_term_only_goes_on(user):
     assert finished[0] == finished[1]
 
 
-def test_a_fault_of_the_harness_is_no_wrong_answer(user):
+def test_a_row_is_scored_once_its_command_has_started(user):
     two_lines = r"printf 'answer=one\ntwo\n' >>$LONGSHORE_OUTPUT"
     commands = [
         ("missing", ""),
@@ -88,7 +88,7 @@ def test_a_fault_of_the_harness_is_no_wrong_answer(user):
     ]
     rows = [{"program": program, "script": script} for program, script in commands]
     user.run(user.rows(rows) | {"command": ["${{ row.program }}", "-c", "${{ row.script }}"]})
-    assert user.column("verdict") == ["infra", "infra", "infra", "failed", "failed"]
+    assert user.column("verdict") == ["infra", "infra", "failed", "failed", "failed"]
     assert user.column("attempts") == [1] * 5
 
 

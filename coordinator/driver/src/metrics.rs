@@ -110,7 +110,7 @@ pub const METRICS: &[MetricDoc] = &[
     counter(
         "longshore_retries_total",
         "Retries of steps, by cause.",
-        &[("cause", &["infra", "gone", "user", "lineage", "handed_back", "go_void", "rate_limited"])],
+        &[("cause", &["infra", "gone", "user", "lineage", "handed_back", "go_void", "rate_limited", "control"])],
     ),
     counter(
         "longshore_lefts_lost_total",
@@ -221,6 +221,7 @@ pub(crate) fn entry_saved(entry: &Entry) {
                 RetryCause::HandedBack => "handed_back",
                 RetryCause::GoVoid => "go_void",
                 RetryCause::RateLimited => "rate_limited",
+                RetryCause::Control => "control",
             };
             metrics::counter!("longshore_retries_total", "cause" => cause).increment(1);
         }

@@ -29,7 +29,10 @@ pub use self::egress::{Egress, HostPattern, normal_host};
 pub use self::outputs::{Input, OutputFiles, Outputs, SERVICE_LOGS_DIR};
 pub use self::push::ImagePush;
 pub use self::reports::{TestCase, TestCounts, TestReport, TestState};
-pub use self::rows::{REPEAT_VARIABLE, ROW_BYTES_MAX, ROW_KEY_VARIABLE, ROW_VARIABLE, Row, UNSCORED_VALUE};
+pub use self::rows::{
+    REPEAT_VARIABLE, ROW_BYTES_MAX, ROW_KEY_VARIABLE, ROW_VARIABLE, Row, RowFault, StartControl, StepCopies,
+    UNSCORED_VALUE,
+};
 pub use self::sandboxes::{KeptFiles, Member, Sandbox, VolumeMount};
 pub use self::secrets::SecretUse;
 pub use self::services::{Probe, Service};

@@ -50,8 +50,9 @@ fn remove_listed(root: impl AsFd, path: &Path) -> Result<(), Errno> {
 /// so no directory can be replaced by a link during the search.
 fn search(root: impl AsFd, began: u64, contents: &mut Contents) -> Result<(), String> {
     let root = root.as_fd();
-    // The free space includes the blocks reserved for root, because the Engine runs as root.
-    contents.free = rustix::fs::fstatvfs(root).ok().map(|stat| stat.f_bfree.saturating_mul(stat.f_frsize));
+    if let Ok(disk) = rustix::fs::fstatvfs(root) {
+        contents.note_disk(&disk);
+    }
     // Recognize mount points by their paths. Comparing device numbers would miss a bind mount from the same file
     // system.
     let mounted: HashSet<PathBuf> = mounts::read().into_iter().map(|mount| mount.at).collect();

@@ -36,8 +36,7 @@ impl Survey {
             Ok(())
         })?;
         let disk = rustix::fs::statvfs(layer)?;
-        // The free space includes the blocks reserved for root, because the Engine runs as root.
-        survey.contents.free = Some(disk.f_bfree.saturating_mul(disk.f_frsize));
+        survey.contents.note_disk(&disk);
         Ok(survey)
     }
 }

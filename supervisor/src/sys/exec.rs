@@ -30,6 +30,8 @@ pub(crate) struct ExecPlan {
     /// Whether the program becomes a subreaper, which adopts its orphaned descendants. That keeps its whole process
     /// tree traceable.
     pub(crate) keeps_orphans: bool,
+    /// Whether the program is killed once the kernel has loaded it.
+    pub(crate) only_starts: bool,
 }
 
 /// Why nothing was started.
@@ -88,6 +90,9 @@ pub(crate) fn spawn(plan: &ExecPlan, stdio: [BorrowedFd<'_>; 3]) -> Result<u32, 
         filled += read;
     }
     if filled < said.len() {
+        if plan.only_starts {
+            kill(pid);
+        }
         return Ok(pid); // execve closed the pipe; or the child was killed before that, and counts as a command that a signal ended
     }
     wait_for(pid);
@@ -109,9 +114,15 @@ fn await_exec(errors: &OwnedFd, pid: u32) {
     while matches!(poll(&mut [PollFd::new(errors, PollFlags::IN)], Some(&look_after)), Ok(0) | Err(Errno::INTR)) {
         let stat = std::fs::read(format!("/proc/{pid}/stat")).unwrap_or_default();
         let is_stopped = matches!(stat.rsplit(|byte| *byte == b')').next(), Some([b' ', b'T' | b't', ..]));
-        if let Some(pid) = i32::try_from(pid).ok().and_then(Pid::from_raw).filter(|_| is_stopped) {
-            let _ = kill_process(pid, Signal::KILL);
+        if is_stopped {
+            kill(pid);
         }
+    }
+}
+
+fn kill(pid: u32) {
+    if let Some(pid) = i32::try_from(pid).ok().and_then(Pid::from_raw) {
+        let _ = kill_process(pid, Signal::KILL);
     }
 }
 
@@ -187,6 +198,11 @@ unsafe fn enter(child: &Child<'_>) -> i32 {
         }
         if plan.uid != 0 && drop_capabilities() < 0 {
             return AT_SETUP;
+        }
+        if plan.only_starts {
+            // A traced process stops before the first instruction of its new program. Where tracing is forbidden, the
+            // program runs for the moment until it is killed.
+            libc::ptrace(libc::PTRACE_TRACEME, 0, ptr::null_mut::<libc::c_void>(), ptr::null_mut::<libc::c_void>());
         }
         let mut denied = false;
         for program in &plan.programs {

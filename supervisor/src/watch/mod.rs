@@ -3,6 +3,7 @@
 //! many processes it has.
 
 mod disk;
+mod supply;
 mod written;
 
 use longshore_supervisor::wire::{Hit, StartCommand};
@@ -44,7 +45,7 @@ impl Watch {
     /// most.
     pub(crate) fn must_kill(&mut self, now_ms: u64) -> bool {
         if now_ms >= self.look_at_ms {
-            self.disk.look(now_ms);
+            self.disk.look(now_ms, &mut self.hit);
             self.look_at_ms = now_ms + self.disk.ms_until_full().min(LOOK_MS);
             self.hit.pids |= self.processes_max.is_some_and(|max| processes() > max as usize);
         }
@@ -59,13 +60,12 @@ impl Watch {
         let now = groups.counts();
         let grew = |count: fn(Counts) -> u64| count(now).saturating_sub(count(before));
         let memory = grew(|counts| counts.oom_kills) > 0;
+        self.disk.end(&mut self.hit);
         Hit {
             memory,
             host_memory: memory && groups.stayed_below_memory_limit(before),
             cpus: grew(|counts| counts.throttled) >= THROTTLED_MIN,
             pids: self.hit.pids || grew(|counts| counts.failed_forks) > 0,
-            disk: self.hit.disk || self.disk.is_over_at_the_end(),
-            host_disk: self.hit.host_disk || (!self.hit.killed && self.disk.was_exhausted()),
             ..self.hit
         }
     }

@@ -23,6 +23,24 @@ const FILE_BYTES_MIN: u64 = 256;
 /// and cgroup2.
 const NO_DISK: [u64; 7] = [0x0102_1994, 0x9fa0, 0x6265_6572, 0x1cd1, 0x1980_0202, 0x0027_e0eb, 0x6367_7270];
 
+/// An amount of disk space and inodes.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Written {
+    pub(super) bytes: u64,
+    /// The number of files, including directories and links.
+    pub(super) files: u64,
+}
+
+impl Written {
+    pub(super) fn plus(self, other: Self) -> Self {
+        Self { bytes: self.bytes.saturating_add(other.bytes), files: self.files.saturating_add(other.files) }
+    }
+
+    pub(super) fn minus(self, other: Self) -> Self {
+        Self { bytes: self.bytes.saturating_sub(other.bytes), files: self.files.saturating_sub(other.files) }
+    }
+}
+
 pub(super) struct Measuring {
     /// Only files with a later ctime are counted. The value is measured from the Unix epoch. A command cannot cheat,
     /// because it can set neither a file's ctime nor the clock.
@@ -30,10 +48,8 @@ pub(super) struct Measuring {
     /// The stack of directories that are being read. It holds open descriptors instead of paths, because a deep path
     /// could exceed the kernel's length limit.
     open: Vec<Dir>,
-    /// The bytes counted so far.
-    pub(super) bytes: u64,
-    /// The number of files counted so far, including directories and links.
-    pub(super) files: u64,
+    /// What has been counted so far.
+    pub(super) written: Written,
     /// Whether a directory was left out: each level of a tree needs a descriptor, and this process can run out of them.
     pub(super) is_partial: bool,
 }
@@ -41,9 +57,9 @@ pub(super) struct Measuring {
 impl Measuring {
     pub(super) fn since(moment: SystemTime) -> Self {
         let since = moment.duration_since(UNIX_EPOCH).unwrap_or_default();
-        let bytes = deleted_but_open();
+        let written = Written { bytes: deleted_but_open(), files: 0 };
         let root = enter(rustix::fs::CWD, &c"/".into());
-        Self { since, is_partial: root.is_err(), open: root.into_iter().flatten().collect(), bytes, files: 0 }
+        Self { since, is_partial: root.is_err(), open: root.into_iter().flatten().collect(), written }
     }
 
     /// Counts the next batch of files. Returns true once all files have been counted.
@@ -61,8 +77,8 @@ impl Measuring {
             let changed = Duration::new(whole(stat.st_ctime), u32::try_from(stat.st_ctime_nsec).unwrap_or(0));
             if changed > self.since {
                 let names = if is_dir { 1 } else { whole(stat.st_nlink).max(1) };
-                self.bytes += (whole(stat.st_blocks) * 512).div_ceil(names).max(FILE_BYTES_MIN);
-                self.files += 1;
+                self.written.bytes += (whole(stat.st_blocks) * 512).div_ceil(names).max(FILE_BYTES_MIN);
+                self.written.files += 1;
             }
             match is_dir.then(|| enter(parent, &name)) {
                 Some(Ok(below)) => self.open.extend(below),

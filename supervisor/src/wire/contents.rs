@@ -38,6 +38,9 @@ pub struct Contents {
     pub bytes: u64,
     /// How many bytes are free for the commit.
     pub free: Option<u64>,
+    /// The size of the whole disk.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk_bytes: Option<u64>,
     /// Whether the root has the [`MARKER`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_marker: bool,
@@ -55,6 +58,13 @@ pub struct SparseFile {
 }
 
 impl Contents {
+    /// Records the size of the layer's disk, and its free space. That includes the blocks reserved for root, because
+    /// the Engine runs as root.
+    pub fn note_disk(&mut self, disk: &rustix::fs::StatVfs) {
+        self.free = Some(disk.f_bfree.saturating_mul(disk.f_frsize));
+        self.disk_bytes = Some(disk.f_blocks.saturating_mul(disk.f_frsize));
+    }
+
     /// Whether a file name is reserved for whiteouts, so that an image layer cannot contain the file.
     pub fn is_reserved(name: &[u8]) -> bool {
         name.starts_with(RESERVED)

@@ -188,6 +188,9 @@ pub struct Provided {
     pub member: Option<Box<Member>>,
     /// Whether a Docker Engine will share the container's process table. This too must be known at its creation.
     pub docker: bool,
+    /// Whether the caller only wants to know that the command can start. A supervisor kills the program before its first
+    /// instruction. Without a supervisor, the program runs until its container is removed.
+    pub only_starts: bool,
 }
 
 /// A file to which a command appends, and which the worker reads afterwards.

@@ -60,6 +60,16 @@ pub enum EngineError {
         /// The container's name.
         name: String,
     },
+    /// The container's supervisor has ended, and with it the container.
+    #[error("{name} has ended, with {code}{}", if *is_out_of_memory { ", out of memory" } else { "" })]
+    Exited {
+        /// The container's name.
+        name: String,
+        /// The exit code that the Engine reports.
+        code: i64,
+        /// Whether the kernel has killed a process of the container for lack of memory.
+        is_out_of_memory: bool,
+    },
     /// The container has a placeholder's marker instead of its own files.
     #[error(
         "container {name} has the reserved file /{}, which means that its files were moved to a snapshot",
@@ -85,6 +95,12 @@ pub enum EngineError {
     #[error("no space left on the Engine's disk: {reason}")]
     DiskFull {
         /// The Engine's error message.
+        reason: String,
+    },
+    /// A container's files do not fit on the disk as a snapshot, and would take a large part of an empty disk too.
+    #[error("no space left on the Engine's disk: {reason}")]
+    TooLarge {
+        /// The sizes, as a message for the step's author.
         reason: String,
     },
     /// The command cannot be started: no such program, not executable, no such user or directory.
@@ -163,8 +179,10 @@ impl EngineError {
             Self::Refused { status, .. } if *status >= 500 || matches!(status, 408 | 409 | 429) => ErrorClass::Retry,
             Self::Unusable { .. }
             | Self::DiskFull { .. }
+            | Self::TooLarge { .. }
             | Self::RateLimited { .. }
             | Self::Gone { .. }
+            | Self::Exited { .. }
             | Self::Exchanged { .. }
             | Self::LayerLost { .. }
             | Self::OutOfMemory { .. }
@@ -176,6 +194,34 @@ impl EngineError {
             | Self::CannotStart { .. }
             | Self::ReservedNames { .. }
             | Self::Refused { .. } => ErrorClass::Request,
+        }
+    }
+
+    /// Whether the error shows a fault of the Engine, its host or the fleet, which no command in a container can cause.
+    pub fn is_evidence_against_fleet(&self) -> bool {
+        match self {
+            Self::Unreachable { .. }
+            | Self::Unusable { .. }
+            | Self::NoImage { .. }
+            | Self::RateLimited { .. }
+            | Self::Exists { .. }
+            | Self::Gone { .. }
+            | Self::LayerLost { .. }
+            | Self::DiskFull { .. }
+            | Self::Busy { .. }
+            | Self::Output { .. }
+            | Self::Input { .. } => true,
+            // An overloaded host is slow to save files. A start can also hang on the container's own files.
+            Self::Slow { operation, .. } => !matches!(*operation, "start" | "create" | "inject"),
+            // Only the host can send TERM or KILL to a container's first process. A restarted Engine reports 255.
+            Self::Exited { code, is_out_of_memory, .. } => !is_out_of_memory && matches!(code, 0 | 137 | 143 | 255),
+            Self::Exchanged { .. }
+            | Self::OutOfMemory { .. }
+            | Self::TooLarge { .. }
+            | Self::CannotStart { .. }
+            | Self::BuildFailed { .. }
+            | Self::ReservedNames { .. }
+            | Self::Refused { .. } => false,
         }
     }
 }

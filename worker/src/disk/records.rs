@@ -372,6 +372,7 @@ pub(crate) mod tests {
             may_exchange: true,
             needs: longshore_protocol::capabilities::Capabilities::NONE,
             images: longshore_protocol::pull::ImageRules::default(),
+            control: None,
             dispatched_at_ms: 1,
         };
         Entry::Claimed { job: Box::new(job) }

@@ -120,7 +120,9 @@ async fn commit_files<E: Engine>(
     }
     match commit::commit(context, &sandbox.container, snapshot, policy::Cause::Sandbox, SnapshotForm::Ordinary).await {
         Ok(committed) => Ok(Reply::Committed(committed.bytes.unwrap_or(0))),
-        Err(error @ EngineError::DiskFull { .. }) => Err(Cause::NoSpace.because(error.to_string())),
+        Err(error @ (EngineError::DiskFull { .. } | EngineError::TooLarge { .. })) => {
+            Err(Cause::NoSpace.because(error.to_string()))
+        }
         Err(error @ EngineError::ReservedNames { .. }) => Err(Cause::Invalid.because(error.to_string())),
         Err(error) => Err(Cause::Other.because(error.to_string())),
     }

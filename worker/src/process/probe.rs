@@ -116,6 +116,7 @@ fn set_reachable<E: Engine>(context: &Context<E>) -> bool {
 }
 
 fn set_unreachable<E: Engine>(context: &Context<E>, error: &EngineError) {
+    context.note_outage();
     if context.reachable.send_replace(false) {
         tracing::warn!(%error, "the Engine does not answer; no jobs are claimed until it does");
     }

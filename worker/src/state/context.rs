@@ -12,6 +12,7 @@ use longshore_protocol::topology::Topology;
 use longshore_protocol::{EngineId, Fence, Incarnation, WorkerId};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::admission::Admission;
@@ -69,6 +70,8 @@ pub(crate) struct Context<E> {
     costs: Mutex<Costs>,
     /// Whether the Engine answers.
     pub(crate) reachable: watch::Sender<bool>,
+    /// When the Engine last failed to answer.
+    last_outage: Mutex<Option<Instant>>,
     /// P30: whether an operator has drained the worker.
     pub(crate) draining: watch::Sender<bool>,
     pub(crate) snapshots: Snapshots,
@@ -146,6 +149,7 @@ impl<E: Engine> Context<E> {
             output_rate: RateLimit::default(),
             costs: Mutex::default(),
             reachable: watch::Sender::new(true),
+            last_outage: Mutex::default(),
             draining: watch::Sender::new(disk.is_draining()?),
             snapshots: Snapshots::default(),
             staging: Staging::default(),
@@ -250,8 +254,19 @@ impl<E: Engine> Context<E> {
     /// every Engine error.
     pub(crate) fn note_engine_error(&self, error: &EngineError) {
         if matches!(error, EngineError::Unreachable { .. }) {
+            self.note_outage();
             self.reachable.send_if_modified(|reachable| std::mem::replace(reachable, false));
         }
+    }
+
+    /// Records that the Engine has failed to answer, even if the call succeeds when it is retried.
+    pub(crate) fn note_outage(&self) {
+        *self.last_outage.lock() = Some(Instant::now());
+    }
+
+    /// Whether the Engine has failed to answer at any time since `moment`.
+    pub(crate) fn had_outage_since(&self, moment: Instant) -> bool {
+        self.last_outage.lock().is_some_and(|outage| outage >= moment) || !*self.reachable.borrow()
     }
 
     /// Waits until the Engine answers.

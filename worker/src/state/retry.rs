@@ -50,6 +50,9 @@ impl<E: Engine> Context<E> {
             .retry(backoff)
             .when(|error: &EngineError| error.class() == ErrorClass::Retry)
             .notify(|error, wait| {
+                if matches!(error, EngineError::Unreachable { .. }) {
+                    self.note_outage();
+                }
                 tracing::info!(operation, %error, wait_ms = wait.as_millis(), "an Engine call failed and is retried");
                 metrics::counter!(RETRIES, "operation" => operation).increment(1);
             })

@@ -208,7 +208,8 @@ async fn claim<E: Engine>(context: &Context<E>, delivery: &Delivery) -> Claimed 
     context.config.adapt(&mut job.spec);
     // P33: if the job needs the worker's pass (its proof of identity) and no request for the pass has been answered
     // yet, ask again. The coordinator may have become reachable since the last try.
-    let needs_pass = !job.spec.features.secrets.is_empty() || job.spec.blobs().next().is_some();
+    let needs_pass =
+        !job.spec.features.secrets.is_empty() || job.spec.blobs().next().is_some() || job.control.is_some();
     if needs_pass && context.blobs.store.pass.as_ref().is_some_and(|pass| !pass.was_answered()) {
         context.check_token_briefly().await;
     }

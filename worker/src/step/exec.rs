@@ -77,7 +77,7 @@ pub(super) async fn exec<E: Engine>(context: &Context<E>, task: &mut Task) -> En
             let reason = task.mask_text(&format!("the command cannot be started: {reason}"));
             task.note(&reason).await;
             // For a data set row, report an error instead of a failure. A failure would be scored as a wrong answer,
-            // although the command never ran.
+            // although the pipeline may be at fault (P37).
             if task.job.spec.features.row.is_some() { End::error(reason) } else { End::of(Outcome::Failed { exit }) }
         }
         Err(EngineError::CannotStart { reason, exit: None }) if !task.job.spec.features.shape.is_empty() => {
@@ -87,7 +87,7 @@ pub(super) async fn exec<E: Engine>(context: &Context<E>, task: &mut Task) -> En
         Err(error) => {
             context.note_engine_error(&error);
             task.note(&error.to_string()).await;
-            End { may_still_run: true, ..End::infra(InfraStage::Exec, error.to_string()) }
+            End { may_still_run: true, ..End::of_engine(InfraStage::Exec, &error) }
         }
     }
 }
@@ -120,7 +120,7 @@ async fn start_when_free<E: Engine>(
         }
         if busy_since.get_or_insert_with(Instant::now).elapsed() >= limit {
             let reason = format!("the cache {path} was still in use after {limit:?}, the step's `timeout`");
-            return Err(End::error(reason));
+            return Err(End::error(reason).outside());
         }
         unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Exec, tokio::time::sleep(wait)).await?;
         wait = (wait * 2).min(BUSY_WAIT_MAX);
@@ -204,7 +204,8 @@ async fn follow<E: Engine>(
         Ok(followed) => followed,
         Err(error) => {
             tracing::error!(%error, "cannot write a step's output to its spool");
-            return End { may_still_run: true, ..End::infra(InfraStage::Exec, format!("the worker's disk: {error}")) };
+            let end = End::infra(InfraStage::Exec, format!("the worker's disk: {error}")).outside();
+            return End { may_still_run: true, ..end };
         }
     };
     let exit = match &ended {
@@ -225,7 +226,7 @@ async fn follow<E: Engine>(
         Box::pin(sandbox.close(task)).await;
     }
     limits::report_output(task).await;
-    let end = limits::report(task, hit, end_of(context, ended, timeout)).await;
+    let end = limits::report(context, task, hit, end_of(context, ended, timeout)).await;
     let peak_bytes = exit.and_then(|exit| exit.usage?.peak_memory_bytes);
     let end = limits::unless_host_lacked_memory(context, task, hit, peak_bytes, end);
     let end = Box::pin(limits::unless_disk_was_full(context, task, hit, end)).await;
@@ -446,7 +447,7 @@ fn end_of<E: Engine>(context: &Context<E>, ended: Ended, timeout: Duration) -> E
         Ended::Exited(Err(EngineError::OutOfMemory { .. })) => End::of(Outcome::OomKilled),
         Ended::Exited(Err(error)) => {
             context.note_engine_error(&error);
-            End::infra(InfraStage::Exec, error.to_string())
+            End::of_engine(InfraStage::Exec, &error)
         }
         Ended::Stopped(reason, _) => End::stopped(reason, InfraStage::Exec),
     }

@@ -85,13 +85,16 @@ async fn finish_spool(task: &mut Task, end: &mut End) -> Offsets {
         Err(error) => {
             // If part of its log is lost, the step's own outcome does not count, and the fleet retries the step.
             end.outcome = Outcome::infra(InfraStage::Exec, format!("the worker's disk: {error}"));
+            end.row_fault = None;
             task.spool.written()
         }
     }
 }
 
 fn finished(task: &Task, end: End, output: Offsets, parked: bool) -> Finished {
-    let End { outcome, cached, snapshot, snapshot_bytes, usage, rate_limited_image, lacks_input_from, .. } = end;
+    let End {
+        outcome, cached, snapshot, snapshot_bytes, usage, rate_limited_image, lacks_input_from, row_fault, ..
+    } = end;
     let image = task.image;
     let phases = task.phases;
     let outputs = task.outputs.clone();
@@ -109,6 +112,7 @@ fn finished(task: &Task, end: End, output: Offsets, parked: bool) -> Finished {
         other_images: task.other_images.clone(),
         rate_limited_image,
         lacks_input_from,
+        row_fault,
         outputs,
         container_use: task.workspace.container_use(&task.job),
         observed: task.observed.boxed(),

@@ -5,9 +5,11 @@
 //! [`features`] hook into these phases at named points, and the lease of an [`exclusive`] step spans its command (P18).
 
 mod admit;
+mod blame;
 pub mod claim;
 pub(crate) mod command;
 pub mod consumers;
+mod control;
 pub mod exclusive;
 pub mod exec;
 pub(crate) mod features;

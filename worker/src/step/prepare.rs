@@ -104,7 +104,7 @@ async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> 
             let parent = Fence { execution, attempt, owner: context.id.clone() };
             let inherited =
                 task.workspace.inherit(context, &task.attempt, &task.job, &parent, snapshot, &mut task.spool).await;
-            match inherited.map_err(|error| End::infra(InfraStage::Prepare, error.to_string()))? {
+            match inherited.map_err(|error| End::infra(InfraStage::Prepare, error.to_string()).outside())? {
                 Inherited::Container => {}
                 Inherited::Snapshot(fork) if task.job.spec.features.push.is_some() => {
                     // P36: only a run that a coordinator before 0.5.0 accepted can have such a parent.
@@ -128,7 +128,7 @@ async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> 
     Ok(Prepared::Container)
 }
 
-async fn find_image<E: Engine>(
+pub(super) async fn find_image<E: Engine>(
     context: &Context<E>,
     task: &mut Task,
     reference: &str,
@@ -167,7 +167,7 @@ async fn start_from<E: Engine>(
         return create_container(context, task, image).await;
     };
     let taken = task.workspace.take_spare(context, &task.attempt, &task.job, &fork).await;
-    if !taken.map_err(|error| End::infra(InfraStage::Prepare, format!("the worker's disk: {error}")))? {
+    if !taken.map_err(|error| End::infra(InfraStage::Prepare, format!("the worker's disk: {error}")).outside())? {
         create_container(context, task, image).await?;
         task.workspace.join(context, &task.job, fork).await;
     }
@@ -204,7 +204,11 @@ async fn ensure_form<E: Engine>(context: &Context<E>, task: &mut Task, image: &s
     }
 }
 
-async fn create_container<E: Engine>(context: &Context<E>, task: &mut Task, image: String) -> Result<(), End> {
+pub(super) async fn create_container<E: Engine>(
+    context: &Context<E>,
+    task: &mut Task,
+    image: String,
+) -> Result<(), End> {
     check_stop(&task.attempt.stop)?;
     if SnapshotId::is_named_by(&image) {
         ensure_form(context, task, &image).await?;

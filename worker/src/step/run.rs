@@ -1,4 +1,4 @@
-//! One attempt from its claim to its end: prepare → exec → outputs → snapshot → finish.
+//! One attempt from its claim to its end: prepare → exec → outputs → snapshot → blame → finish.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::finish::{finish, report};
 use super::prepare::{self, Prepared};
 use super::task::{End, Found, FoundState, Task};
-use super::{exclusive, exec, features, snapshot};
+use super::{blame, exclusive, exec, features, snapshot};
 use crate::disk::records::CommandResult;
 use crate::disk::spool::Position;
 use crate::output::writer::{OutputLimits, SpoolWriter};
@@ -88,8 +88,10 @@ async fn run<E: Engine>(
                 phases: Phases::default(),
                 delivered,
             };
+            let was_interrupted = !matches!(state, FoundState::Nothing);
             let end = run_task(context, &mut task, state).await;
             if !task.is_left {
+                let end = blame::decide(context, &mut task, end, was_interrupted).await;
                 finish(context, task, end).await;
             }
         }
@@ -177,5 +179,5 @@ async fn unless_files_lost<E: Engine>(context: &Context<E>, task: &mut Task, end
     task.note(&reason).await;
     // Remove the container before the retry, because the Engine keeps its record of the lost layer while the container
     // exists.
-    End { may_still_run: true, usage: end.usage, ..End::infra(InfraStage::Exec, reason) }
+    End { may_still_run: true, usage: end.usage, ..End::infra(InfraStage::Exec, reason).outside() }
 }

@@ -1,11 +1,11 @@
 //! Commits a step's container after its command has ended, and adjusts the step's outcome if the commit fails.
 
 use longshore_engine::{Engine, EngineError};
-use longshore_protocol::outcome::{CancelledBy, InfraCause, InfraReason};
+use longshore_protocol::outcome::{CancelledBy, InfraCause};
 use longshore_protocol::{InfraStage, Outcome, SnapshotId};
 use tokio::time::Instant;
 
-use super::task::{End, Task, record_phase};
+use super::task::{End, Evidence, Task, record_phase};
 use crate::disk::records::CommandResult;
 use crate::policy::Cause;
 use crate::state::context::Context;
@@ -60,9 +60,9 @@ async fn commit_files<E: Engine>(context: &Context<E>, task: &mut Task, end: End
         // Do not fail the step. The commit was only a checkpoint, which the job did not ask for, and the container
         // still has the files. If an exchange has stopped it, cleaning it fails, and its eviction finishes the
         // snapshot.
-        Err(error @ (EngineError::DiskFull { .. } | EngineError::ReservedNames { .. }))
-            if cause == Cause::Checkpoint =>
-        {
+        Err(
+            error @ (EngineError::DiskFull { .. } | EngineError::TooLarge { .. } | EngineError::ReservedNames { .. }),
+        ) if cause == Cause::Checkpoint => {
             tracing::warn!(container = %task.workspace.container(), %error, "cannot commit a checkpoint");
             end
         }
@@ -72,14 +72,18 @@ async fn commit_files<E: Engine>(context: &Context<E>, task: &mut Task, end: End
 
 async fn commit_failed(task: &mut Task, end: End, error: EngineError) -> End {
     task.note(&format!("the files of the step could not be kept: {error}")).await;
-    let reason: InfraReason = match error {
-        EngineError::DiskFull { .. } => DISK.into(),
-        EngineError::ReservedNames { .. } => InfraCause::ReservedNames.with(error),
-        error => error.to_string().into(),
+    let commands_own = |end| End { evidence: Evidence::AgainstCommand, ..end };
+    let unsaved = match error {
+        EngineError::DiskFull { .. } => End::infra(InfraStage::Snapshot, DISK).outside(),
+        EngineError::TooLarge { .. } => commands_own(End::infra(InfraStage::Snapshot, DISK)),
+        EngineError::ReservedNames { .. } => {
+            commands_own(End::infra(InfraStage::Snapshot, InfraCause::ReservedNames.with(error)))
+        }
+        error => End::of_engine(InfraStage::Snapshot, &error),
     };
     // A step that had already failed keeps its outcome. Only a step that passed becomes `infra`.
     let usage = end.usage.clone();
-    let end = if end.outcome.is_passed() { End::infra(InfraStage::Snapshot, reason) } else { end };
+    let end = if end.outcome.is_passed() { unsaved } else { end };
     // A commit that got no response may still be running, so the container is removed before the attempt's end is
     // reported.
     End { may_still_run: true, usage, ..end }

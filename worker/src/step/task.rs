@@ -6,7 +6,7 @@ use std::time::Duration;
 use longshore_engine::clock::since_ms;
 use longshore_engine::{EngineError, Entrypoint, Running, Secret};
 use longshore_protocol::event::{Phases, Usage};
-use longshore_protocol::features::{ImageContents, Outputs};
+use longshore_protocol::features::{ImageContents, Outputs, RowFault};
 use longshore_protocol::job::{Handover, Job};
 use longshore_protocol::observed::Observed;
 use longshore_protocol::outcome::{InfraCause, InfraReason};
@@ -127,6 +127,21 @@ pub(crate) struct End {
     pub(crate) rate_limited_image: Option<Box<str>>,
     /// The step among whose outputs an input was missing.
     pub(crate) lacks_input_from: Option<Box<StepName>>,
+    /// What is known about the cause of an `infra` or `error` outcome.
+    pub(crate) evidence: Evidence,
+    /// What the evidence means for a data set row ([`blame`](super::blame)).
+    pub(crate) row_fault: Option<RowFault>,
+}
+
+/// What the code that has met a problem knows about its cause (P37).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Evidence {
+    /// Nothing is known. A row whose code has run is then suspected.
+    None,
+    /// The cause lies outside the step's container, for example in the host, the worker, the blob store or a service.
+    Outside,
+    /// The step's command has caused the problem.
+    AgainstCommand,
 }
 
 impl End {
@@ -141,10 +156,24 @@ impl End {
             may_still_run: false,
             rate_limited_image: None,
             lacks_input_from: None,
+            evidence: Evidence::None,
+            row_fault: None,
         }
     }
 
-    /// The `End` for a failure of the infrastructure rather than of the user's command.
+    /// Marks a problem whose cause is known to lie outside the step's container.
+    pub(crate) fn outside(self) -> Self {
+        Self { evidence: Evidence::Outside, ..self }
+    }
+
+    /// The `End` for a failed call to the Engine.
+    pub(crate) fn of_engine(stage: InfraStage, error: &EngineError) -> Self {
+        let end = Self::infra(stage, error.to_string());
+        if error.is_evidence_against_fleet() { end.outside() } else { end }
+    }
+
+    /// The `End` for a problem that is not an outcome of the user's command. For a data set row, it stays `infra` only
+    /// if it has a cause or is marked as [`outside`](Self::outside).
     pub(crate) fn infra(stage: InfraStage, reason: impl Into<InfraReason>) -> Self {
         Self::of(Outcome::infra(stage, reason))
     }
@@ -156,7 +185,7 @@ impl End {
             let end = Self::infra(InfraStage::Prepare, InfraCause::RateLimited.with(&error));
             return Self { rate_limited_image: Some(reference.as_str().into()), ..end };
         }
-        Self::infra(InfraStage::Prepare, error.to_string())
+        Self::of_engine(InfraStage::Prepare, &error)
     }
 
     /// The `End` for a mistake in the step itself. `reason` is a message for the step's author.

@@ -177,6 +177,7 @@ impl Fleet {
             may_exchange: true,
             needs: longshore_protocol::capabilities::Capabilities::NONE,
             images: longshore_protocol::pull::ImageRules::default(),
+            control: None,
             dispatched_at_ms: 0,
         }
     }

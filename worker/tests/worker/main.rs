@@ -28,6 +28,7 @@ mod real;
 mod real_transfers;
 mod remotes;
 mod reports;
+mod row_faults;
 mod rows;
 mod secrets;
 mod service_containers;

@@ -14,7 +14,7 @@ use crate::parking::passed_parent;
 const SHOW: &str = "cat $LONGSHORE_ROW; echo $LONGSHORE_ROW_KEY $LONGSHORE_REPEAT";
 const UNSCORED: &str = "echo 'unscored=HTTP 429' >> $LONGSHORE_OUTPUT; echo tokens=3 >> $LONGSHORE_OUTPUT";
 
-fn row(job: Job, key: &str) -> Job {
+pub(crate) fn row(job: Job, key: &str) -> Job {
     with(job, json!({"values": true, "row": {"key": key, "repeat": 2, "json": json!({"id": key}).to_string()}}))
 }
 

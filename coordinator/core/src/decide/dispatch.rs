@@ -9,6 +9,7 @@ use longshore_protocol::fit::MadeWith;
 use longshore_protocol::job::{Base, Handover, Job, StepSpec};
 use longshore_protocol::{RunId, Shard, WorkerId};
 
+use super::control::control_of;
 use super::placement::Placement;
 use super::room::SizedStep;
 use super::{Core, Decision};
@@ -72,6 +73,7 @@ impl Core {
             may_exchange: self.may_exchange(run, index),
             needs: needs.without(Capabilities::of_second_queue()),
             images: run.image_rules(index),
+            control: control_of(run, index).map(Box::new),
             dispatched_at_ms: now,
         });
         let cache = self.who_has_cache(run, index);
@@ -176,6 +178,8 @@ pub(crate) fn spec_of(run: &Run, index: usize) -> Result<StepSpec, String> {
         spec.features.inputs = evaluated.inputs.to_vec();
     }
     give_row(run, index, &mut spec);
+    // P37: a control replaces the step's container, which must therefore not be one that other steps have used.
+    spec.features.fresh |= run.has_control(index);
     if let Some(files) = spec.features.split.as_ref().and_then(|split| split.durations.clone()) {
         spec.features.inputs.push(into_root(planned.name.clone(), files, Split::DURATIONS_FILE));
     }

@@ -50,7 +50,8 @@ impl Core {
                 self.settle(id, index, Outcome::Skipped { because: Outcome::EMPTY_PART.to_owned() }, now, out);
             }
             Err(Refusal::Error(reason)) => {
-                let end = if scope.blamed().into_iter().any(|name| is_answer_of_row(run, index, name)) {
+                let lacks_answer = scope.blamed().into_iter().any(|name| is_answer_of_row(run, index, name));
+                let end = if lacks_answer || scope.blames_field() {
                     let unscored = unscored_failure(run, index, &Outcome::Error { reason: reason.clone() });
                     unscored.map_or(End::Unanswered { reason }, |infra| End::Finished(AttemptResult::bare(infra)))
                 } else {

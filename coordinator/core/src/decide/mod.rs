@@ -22,6 +22,7 @@ mod approval;
 mod cache;
 mod cancel;
 mod cleanup;
+mod control;
 mod deadlines;
 mod derived;
 mod dispatch;

@@ -10,7 +10,7 @@ use crate::state::{AttemptKey, Run, StartSnapshot};
 
 impl Core {
     /// Narrows a placement to the hosts that have all of a step's scarce images (those that some host could not get).
-    /// If no host has them all, the images are transferred to one host, one after the other.
+    /// The snapshot of a control counts as one. If no host has them all, the images are transferred to one host, one after the other.
     pub(super) fn place_beside_images(&self, run: &Run, index: usize, mut placed: Placement) -> Placement {
         let pool = &run.planned(index).spec.pool;
         for (name, image) in run.scarce_images(index) {
@@ -30,7 +30,11 @@ impl Core {
                 None => self.place_on_untried_host(run, index, &placed, &image).unwrap_or(placed),
             };
         }
-        placed
+        match (&placed, run.control_snapshot(index)) {
+            // P37: a control that cannot get its files is not made, and the row is not scored.
+            (Placement::Beside(beside), Some(files)) => self.place_among(run, index, beside, &files).unwrap_or(placed),
+            _ => placed,
+        }
     }
 
     /// Places a step on the workers in `among` that have an image or can fetch it. `None` if the image cannot reach any

@@ -6,6 +6,7 @@ use longshore_protocol::event::AttemptId;
 use longshore_protocol::secret::PublicKey;
 use longshore_protocol::{BlobHash, WorkerId};
 
+use super::control::control_of;
 use super::dispatch::spec_of;
 use super::{Core, Decision, Sender};
 use crate::journal::SecretsWanted;
@@ -21,7 +22,9 @@ impl Core {
     pub fn needs_blob(&self, worker: &WorkerId, blob: &BlobHash) -> bool {
         let mut owned = self.state.workers.get(worker).into_iter().flat_map(|worker| worker.owned.keys());
         let of_attempt = |key: &AttemptKey| {
-            spec_of(&self.state.runs[&key.run], key.step).is_ok_and(|spec| spec.blobs().any(|it| it == blob))
+            let run = &self.state.runs[&key.run];
+            spec_of(run, key.step).is_ok_and(|spec| spec.blobs().any(|it| it == blob))
+                || control_of(run, key.step).is_some_and(|control| control.blobs().any(|it| it == blob))
         };
         let of_order =
             |(_, order): (_, &Control)| matches!(order, Control::Fetch(it) if it.from.blobs().contains(blob));

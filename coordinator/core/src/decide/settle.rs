@@ -96,6 +96,9 @@ impl Core {
         if attempt.missed_its_files() {
             return Some(RetryCause::Lineage);
         }
+        if self.state.runs[&id].is_due_for_control(index) {
+            return Some(RetryCause::Control); // P37
+        }
         match (outcome.cause(), &outcome) {
             (Some(InfraCause::HandedBack), _) => Some(RetryCause::HandedBack),
             (Some(InfraCause::RateLimited), _) => Some(RetryCause::RateLimited),
@@ -135,8 +138,8 @@ impl Core {
                 let first = self.state.runs[&id].users_rule(index).map_or(0, |rule| rule.backoff_ms);
                 users_backoff(first, execution, attempt, charged.user + 1)
             }
-            // The step waits for a rebuild or for a free slot elsewhere, so it needs no backoff.
-            RetryCause::Lineage | RetryCause::HandedBack => 0,
+            // The step waits for a rebuild or for a free slot elsewhere, or has met no fault that time would mend.
+            RetryCause::Lineage | RetryCause::HandedBack | RetryCause::Control => 0,
         }
     }
 

@@ -83,8 +83,8 @@ pub enum End {
         /// The reason, as a message for the user that includes a hint.
         reason: String,
     },
-    /// A row's step could not start, because an earlier step of the row wrote no usable value for one of its
-    /// expressions. Unlike other errors before the command, this counts as a wrong answer. Added in format 12.
+    /// A row's step could not start, because one of its expressions cannot use what the row gave it: a value of an
+    /// earlier step, or a field. This counts as a wrong answer (P37). Added in format 12.
     Unanswered {
         /// The reason, as a message for the user.
         reason: String,
@@ -112,6 +112,9 @@ pub enum RetryCause {
     GoVoid,
     /// A registry refused a pull with status 429. This counts against no retry limit (P24).
     RateLimited,
+    /// A row's step did not start on the row's files, and is tried once more with a control. This counts against no
+    /// retry limit (P37). Added in format 13.
+    Control,
 }
 
 /// What is missing at a log's end.

@@ -178,6 +178,7 @@ impl JournalState {
             // P20: a retry after the parent's files were lost counts against no retry limit; the number of rebuilds is
             // limited instead.
             RetryCause::Lineage => (None, last.missed_its_files()),
+            RetryCause::Control => (None, last.may_be_rows_fault()), // P37
             RetryCause::HandedBack => (None, cause == Some(InfraCause::HandedBack)),
             RetryCause::RateLimited => (Some(&mut charged.gone), cause == Some(InfraCause::RateLimited)),
             RetryCause::GoVoid => (Some(&mut charged.gone), cause == Some(InfraCause::GoVoid)), // P18

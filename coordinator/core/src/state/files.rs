@@ -125,11 +125,11 @@ impl Run {
         self.image(step)?.as_snapshot()
     }
 
-    /// All snapshots that a host needs for a step: the one that it [starts from](Self::start_snapshot), and the service
-    /// images and build bases that hosts cannot pull.
+    /// All snapshots that a host needs for a step: the one that it [starts from](Self::start_snapshot), the service
+    /// images and build bases that hosts cannot pull, and that of its control.
     pub(crate) fn needed_snapshots(&self, step: usize) -> impl Iterator<Item = StartSnapshot<'_>> {
         let others = self.other_images(step).filter_map(move |name| self.image_named(step, &name)?.as_snapshot());
-        self.start_snapshot(step).into_iter().chain(others)
+        self.start_snapshot(step).into_iter().chain(others).chain(self.control_snapshot(step))
     }
 
     /// Every step that continues with a step's files, including rebuilds.

@@ -4,6 +4,7 @@ mod apply;
 mod approval;
 mod attempt_state;
 mod attempts;
+mod blame;
 mod check;
 mod compact;
 mod evaluated;

@@ -7,8 +7,8 @@ use longshore_protocol::{InfraStage, Outcome};
 
 use super::check::{Checked, ensure};
 use super::rows::RowSet;
-use super::{AttemptState, Run, member_of};
-use crate::journal::{Earlier, End, RowCounts, Verdict};
+use super::{Run, member_of};
+use crate::journal::{Earlier, RowCounts, Verdict};
 
 /// The tolerance for checking `min_passed`, so that 333 of 1000 rows do not miss `33.3%` by a rounding error.
 const TOLERANCE: f64 = 1e-6;
@@ -62,20 +62,6 @@ impl Run {
         ensure(self.steps[member].outcome.is_none(), "the step is settled")?;
         ensure(self.rows.set_of(member).is_some_and(|set| set.open == 0), "a row of it is open")?;
         ensure(!outcome.is_passed() || self.outcome_of_rows(member).is_passed(), "its rows ended otherwise")
-    }
-}
-
-impl AttemptState {
-    /// The verdict that a data set row would get from this attempt. `None` if the attempt has no outcome yet.
-    pub(crate) fn verdict(&self) -> Option<Verdict> {
-        self.outcome().map(|outcome| Verdict::of_row(&outcome, self.has_judged()))
-    }
-
-    /// Whether the attempt got far enough to judge its row's answer.
-    pub(super) fn has_judged(&self) -> bool {
-        self.has_run()
-            || matches!(self.end, Some(End::Unanswered { .. }))
-            || self.result().is_some_and(|result| result.lacks_input_from.is_some())
     }
 }
 

@@ -427,6 +427,9 @@ impl<'a> Timeline<'a> {
             }
             RetryCause::Gone => "it is dispatched again".to_owned(),
             RetryCause::Lineage => "it is dispatched again once a host has the files of its parent".to_owned(),
+            RetryCause::Control => {
+                "it is dispatched again, with a control on the files from before the row's code ran".to_owned()
+            }
             RetryCause::HandedBack => "it is dispatched to another worker".to_owned(),
             RetryCause::RateLimited => {
                 "it is dispatched again once the registry or another host provides the image".to_owned()

@@ -47,6 +47,7 @@ mod computed_matrices;
 mod conditions;
 mod inputs_and_values;
 mod random_pipelines;
+mod row_faults;
 mod row_images;
 mod row_restarts;
 mod rows;

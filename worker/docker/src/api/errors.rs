@@ -26,10 +26,12 @@ pub(crate) fn from_client(address: &str, operation: &'static str, error: ClientE
 }
 
 /// Builds the error for a request that the Engine refused. Returns [`EngineError::DiskFull`] if the Engine's message
-/// says that the disk is full.
+/// says that the disk is full, and [`EngineError::Unreachable`] if the Engine cannot reach its containerd.
 pub(crate) fn refused(operation: &'static str, status: u16, reason: String) -> EngineError {
     if is_disk_full(&reason) {
         EngineError::DiskFull { reason }
+    } else if status >= 500 && reason.contains("containerd.sock") && reason.contains("transport") {
+        EngineError::Unreachable { address: "the socket of its containerd".to_owned(), reason }
     } else {
         EngineError::Refused { operation, status, reason }
     }

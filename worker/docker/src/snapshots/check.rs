@@ -84,7 +84,7 @@ fn check_whiteouts(Contents { reserved, .. }: &Contents) -> Result<(), EngineErr
 
 /// Refuses a layer that cannot be copied through a tar. Returns a note if the copy is larger than the original.
 pub(crate) fn assess(contents: &Contents) -> Result<Option<String>, EngineError> {
-    let Contents { sparse, bytes, free, .. } = contents;
+    let Contents { sparse, bytes, free, disk_bytes, .. } = contents;
     check_whiteouts(contents)?;
     let files: Vec<String> = sparse.iter().map(shown).collect();
     let written = format!("sparse files are written in full: {}", files.join(", "));
@@ -93,7 +93,9 @@ pub(crate) fn assess(contents: &Contents) -> Result<Option<String>, EngineError>
         if !files.is_empty() {
             reason = format!("{reason}; {written}");
         }
-        return Err(EngineError::DiskFull { reason });
+        // A worker keeps a tenth of its disk free, so smaller files fail to fit only if others have filled the disk.
+        let is_large = disk_bytes.is_some_and(|disk| *bytes > disk / 10);
+        return Err(if is_large { EngineError::TooLarge { reason } } else { EngineError::DiskFull { reason } });
     }
     Ok((!files.is_empty()).then_some(written))
 }
@@ -128,8 +130,11 @@ mod tests {
         assert_eq!(contents.bytes, 1_000_000_000_005);
         assert!(contents.free.is_some());
         contents.free = Some(70_000_000_000);
+        contents.disk_bytes = Some(20_000_000_000_000);
+        assert!(matches!(assess(&contents), Err(EngineError::DiskFull { .. })));
+        contents.disk_bytes = Some(2_000_000_000_000);
         let error = assess(&contents).unwrap_err();
-        assert!(matches!(error, EngineError::DiskFull { .. }), "{error:?}");
+        assert!(matches!(error, EngineError::TooLarge { .. }), "{error:?}");
         let words = "the snapshot takes 1000001 MB, and 70000 MB are free; sparse files are written in full: \
                      /images/disk (1000000 MB, of which 0 MB were on the disk)";
         assert!(error.to_string().ends_with(words), "{error}");

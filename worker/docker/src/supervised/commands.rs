@@ -147,6 +147,7 @@ fn run_of(image: &ImageDefaults, command: &CommandSpec, proxies: &ProxyEnvironme
             processes: None,
             proxy: command.provided.proxy,
             sandbox: command.provided.sandbox,
+            only_starts: command.provided.only_starts,
         },
     }
 }

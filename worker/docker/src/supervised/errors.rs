@@ -1,5 +1,4 @@
-//! Builds the errors for a failure of a supervisor or of its files on the worker's disk. Such failures are never the
-//! step's fault.
+//! Builds the errors for a failure of a supervisor or of its files on the worker's disk.
 
 use longshore_engine::EngineError;
 

@@ -7,11 +7,11 @@ use longshore_protocol::{InfraStage, Outcome};
 
 use crate::limits::Limits;
 use crate::state::context::Context;
-use crate::step::task::{End, Task};
+use crate::step::task::{End, Evidence, Task};
 
 /// Reports the limits that the command hit. The outcome changes only if the supervisor killed the command for exceeding
 /// a limit.
-pub(in crate::step) async fn report(task: &mut Task, hit: Hit, end: End) -> End {
+pub(in crate::step) async fn report<E: Engine>(context: &Context<E>, task: &mut Task, hit: Hit, end: End) -> End {
     let all = [
         (hit.memory, LimitKind::Memory, "a process was killed for lack of memory"),
         (hit.cpus, LimitKind::Cpus, "the command was slowed down"),
@@ -39,10 +39,16 @@ pub(in crate::step) async fn report(task: &mut Task, hit: Hit, end: End) -> End 
     }
     match last.filter(|_| !hit.host_disk) {
         Some(reason) => End { outcome: Outcome::Error { reason }, ..end },
-        None => {
-            End { outcome: Outcome::infra(InfraStage::Exec, "the command had nearly filled its host's disk"), ..end }
-        }
+        None => on_full_disk(context, hit, "the command had nearly filled its host's disk", end),
     }
+}
+
+/// The end of a command that a lack of disk space has stopped. The command has caused that if it took at least half of
+/// a slot's even share of the free space. If the host's steps fill its disk, one of them has taken that much.
+fn on_full_disk<E: Engine>(context: &Context<E>, hit: Hit, reason: &str, end: End) -> End {
+    let is_filler = hit.disk_share_ppm.saturating_mul(context.config.slots) >= 500_000;
+    let evidence = if is_filler { Evidence::AgainstCommand } else { Evidence::Outside };
+    End { outcome: Outcome::infra(InfraStage::Exec, reason), evidence, ..end }
 }
 
 /// Has the fleet retry a step that did not get the memory that it had reserved. Memory beyond that is not promised, so
@@ -59,7 +65,7 @@ pub(in crate::step) fn unless_host_lacked_memory<E: Engine>(
         return end;
     }
     let reason = "the host ran out of memory while the command used less than its `memory`";
-    End { outcome: Outcome::infra(InfraStage::Exec, reason), ..end }
+    End { outcome: Outcome::infra(InfraStage::Exec, reason), ..end.outside() }
 }
 
 /// Turns a failure into an `infra` outcome if the host's disk had no free bytes or inodes, so that the fleet retries
@@ -81,8 +87,7 @@ pub(in crate::step) async fn unless_disk_was_full<E: Engine>(
     if !was_full {
         return end;
     }
-    let reason = "the command failed while its host's disk had no free bytes or inodes";
-    End { outcome: Outcome::infra(InfraStage::Exec, reason), ..end }
+    on_full_disk(context, hit, "the command failed while its host's disk had no free bytes or inodes", end)
 }
 
 /// Records that the command hit its output limit. The log already says how much output is missing.

@@ -90,6 +90,7 @@ pub(super) fn command_of<E: Engine>(context: &Context<E>, task: &Task) -> Comman
             sandbox: false,
             member: spec.features.members().first().cloned().map(Box::new),
             docker: spec.features.has_docker(),
+            only_starts: false,
         },
         ..command::of(&task.fence, spec, &task.entrypoint, command::environment(*run, step, *attempt, spec, paths))
     };
@@ -113,7 +114,7 @@ pub(super) async fn before_command<E: Engine>(context: &Context<E>, task: &mut T
     }
     // A sandbox's networks come first, so that its Engine chooses other addresses.
     Box::pin(members::create(context, task)).await?;
-    Box::pin(services::start(context, task)).await
+    Box::pin(services::start(context, task)).await.map_err(End::outside)
 }
 
 /// Collects the step's outputs, test reports and summary. Called after the command, before the container is cleaned.

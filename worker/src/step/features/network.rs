@@ -38,7 +38,8 @@ pub(in crate::step) async fn open<E: Engine>(
 ) -> Result<Option<Box<Server>>, End> {
     let Some(wanted) = own_egress(&task.job.spec).cloned() else { return Ok(None) };
     let server = Box::pin(Server::open(&context.engine, task.workspace.container(), wanted, &context.config));
-    let failed = |error| End { may_still_run: true, ..End::infra(InfraStage::Exec, format!("its network: {error}")) };
+    let failed =
+        |error| End { may_still_run: true, ..End::infra(InfraStage::Exec, format!("its network: {error}")).outside() };
     let server = server.await.map_err(failed)?;
     task.why_unrouted = server.why_unrouted();
     Ok(Some(server))

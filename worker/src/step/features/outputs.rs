@@ -10,7 +10,6 @@ use longshore_engine::clock::since_ms;
 use longshore_engine::scratch::CHUNK_BYTES;
 use longshore_engine::{Engine, EngineError, Extract, Extracted};
 use longshore_protocol::features::{OutputFiles, Outputs};
-use longshore_protocol::outcome::InfraCause;
 use longshore_protocol::{InfraStage, Outcome};
 use tokio::time::{Instant, sleep};
 
@@ -59,15 +58,15 @@ async fn note_problems(task: &mut Task, mut problems: Vec<Problem>) -> Option<En
     let mut first = None;
     for problem in problems {
         // Mask the messages, because they contain file names that the command chose.
-        let (Problem::Own(reason) | Problem::Missing(reason) | Problem::Values(reason) | Problem::Infra(reason)) =
+        let (Problem::Own(reason) | Problem::Missing(reason) | Problem::Unexplained(reason) | Problem::Infra(reason)) =
             &problem;
         let reason = task.mask_text(reason);
         let (note, end) = match problem {
-            Problem::Values(_) if task.job.spec.features.row.is_some() => {
-                (reason.clone(), End::infra(InfraStage::Exec, InfraCause::InvalidValues.with(reason)))
+            Problem::Own(_) | Problem::Missing(_) => (reason.clone(), End::error(reason)),
+            Problem::Unexplained(_) => (format!("{NOT_STORED}: {reason}"), End::infra(InfraStage::Snapshot, reason)),
+            Problem::Infra(_) => {
+                (format!("{NOT_STORED}: {reason}"), End::infra(InfraStage::Snapshot, reason).outside())
             }
-            Problem::Own(_) | Problem::Missing(_) | Problem::Values(_) => (reason.clone(), End::error(reason)),
-            Problem::Infra(_) => (format!("{NOT_STORED}: {reason}"), End::infra(InfraStage::Snapshot, reason)),
         };
         task.note(&note).await;
         first.get_or_insert(end);
@@ -129,7 +128,7 @@ async fn store_files<E: Engine>(
     let mut stop = task.attempt.stop.clone();
     let packed = in_time(&mut stop, pack(context, task, logs, problems)).await?;
     let packed = packed.unwrap_or_else(|error| {
-        problems.push(Problem::infra(error));
+        problems.push(Problem::of_engine(&error));
         None
     });
     let Some((archive, files)) = packed else { return Ok(None) };
@@ -139,7 +138,7 @@ async fn store_files<E: Engine>(
         Ok(Stored::TooLarge) => Problem::Own(format!(
             "the outputs have {bytes} bytes, which exceeds the upload limit of the coordinator or its reverse proxy"
         )),
-        Err(error) => Problem::infra(error),
+        Err(error) => Problem::Infra(error.to_string()),
     });
     Ok(None)
 }

@@ -32,7 +32,7 @@ pub(super) async fn receive(task: &mut Task, stage: InfraStage) -> Result<(), En
         // These cases cannot occur while the task runs, because the task keeps the channel open and its attempt has not
         // finished.
         Ok(Secrets::Unneeded | Secrets::Wanted) | Err(_) => {
-            return Err(End::infra(stage, "the worker no longer waits for the step's secrets"));
+            return Err(End::infra(stage, "the worker no longer waits for the step's secrets").outside());
         }
     };
     let secret = |used @ SecretUse { name, file, .. }: &SecretUse| {

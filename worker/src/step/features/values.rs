@@ -27,7 +27,7 @@ pub(super) async fn read<E: Engine>(context: &Context<E>, task: &Task) -> Result
     if !task.job.spec.features.values {
         return Ok(BTreeMap::new());
     }
-    let refused = |why: String| Problem::Values(format!("the file ${VALUES_VARIABLE} is refused: {why}"));
+    let refused = |why: String| Problem::Own(format!("the file ${VALUES_VARIABLE} is refused: {why}"));
     let Some(file) = read_file(context, task, StepFile::Values, VALUES_BYTES_MAX).await? else {
         return Err(refused(format!("it has more than {VALUES_BYTES_MAX} bytes; hand out large data with `outputs`")));
     };
@@ -63,7 +63,7 @@ async fn read_file<E: Engine>(
     bytes_max: usize,
 ) -> Result<Option<Vec<u8>>, Problem> {
     let read = || context.engine.read_file(task.workspace.container(), file, bytes_max);
-    context.retrying("read_values", read).await.map_err(Problem::infra)
+    context.retrying("read_values", read).await.map_err(|error| Problem::of_engine(&error))
 }
 
 /// P9: waits until the step's output values fit within the size limit for results that the coordinator has not

@@ -51,10 +51,11 @@ pub(super) async fn check_container(identity: &Identity, away_since: Instant) ->
             if identity.has_runtime && state.oom_killed == Some(true) {
                 return Some(EngineError::OutOfMemory { name: identity.container.clone() });
             }
-            let code = state.exit_code.unwrap_or_default();
-            let oom = if state.oom_killed == Some(true) { ", out of memory" } else { "" };
-            let reason = format!("{} has ended, with {code}{oom}", identity.container);
-            Some(EngineError::Refused { operation: "supervise", status: 410, reason })
+            Some(EngineError::Exited {
+                name: identity.container.clone(),
+                code: state.exit_code.unwrap_or_default(),
+                is_out_of_memory: state.oom_killed == Some(true),
+            })
         }
         Ok(Err(bollard::errors::Error::DockerResponseServerError { status_code: 404, .. })) => {
             Some(EngineError::Gone { name: identity.container.clone() })

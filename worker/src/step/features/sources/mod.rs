@@ -91,5 +91,5 @@ async fn read<E: Engine>(context: &Context<E>, blob: Blob) -> Result<Vec<u8>, St
 }
 
 fn unprepared(reason: String) -> End {
-    End::infra(InfraStage::Prepare, reason)
+    End::infra(InfraStage::Prepare, reason).outside()
 }
