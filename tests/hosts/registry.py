@@ -82,6 +82,9 @@ class Proxy(BaseHTTPRequestHandler):
             self.rfile.read()  # until the Engine hangs up
             return
         refusal = registry.refusal if self.path != "/v2/" else None
+        if (lost := registry.lost_layer) and self.path.endswith(digest(compressed(lost[0]))):
+            lost[1]()
+            refusal = (400, b"the layer is lost")
         if refusal:
             status, body = refusal
             headers = {"Content-Type": "application/json" if body.startswith(b"{") else "text/plain"}
@@ -117,6 +120,8 @@ class Registry:
         self.port = 0
         self.refusal = None
         self.held_layer = None
+        # A layer whose download fails, and a function that is called before each failure.
+        self.lost_layer = None
         self.statuses = []
 
     @property

@@ -4,11 +4,12 @@ import io
 import json
 import subprocess
 import tarfile
+import threading
 from contextlib import contextmanager
 
 import pytest
 from disks import SCRIPTS, as_root, own_host
-from harness import ADMIN, until
+from harness import ADMIN, TIMEOUT_S, until
 from registry import compressed, digest, layer, running_registry, small_layer
 
 SHARED_BLOB = digest(compressed(layer("shared"))).removeprefix("sha256:")
@@ -69,6 +70,19 @@ def load_snapshot_of_0_4_0(host, base):
     host.docker("load", "--input", archive.name)
 
 
+def damage(host, one, *images):
+    host.docker("pull", one)
+    load_snapshot_of_0_4_0(host, one)
+    host.docker("rmi", one)
+    for image in images:
+        host.docker("pull", image)
+        assert not saves_its_layers(host, image)
+
+
+def version_of(host, image):
+    return host.docker("run", "--rm", "--network", "none", image, "sh", "-c", "cat /version").strip()
+
+
 @pytest.mark.parametrize(
     ("engine", "removal", "maker"),
     [
@@ -103,14 +117,9 @@ def test_a_snapshot_keeps_the_blobs_of_its_base_for_as_long_as_it_exists(user, e
 @pytest.mark.parametrize("engine", ENGINES)
 def test_damaged_images_are_repaired_and_keep_their_content_and_their_tags(user, engine):
     with host_with_images(user, engine) as (host, registry, [one, two, three]):
-        host.docker("pull", one)
-        load_snapshot_of_0_4_0(host, one)
-        host.docker("rmi", one)
         # Trixie's Engine does not list damaged images, so a worker finds only the one that it needs.
         damaged = [two, three] if engine == "sid" else [two]
-        for image in damaged:
-            host.docker("pull", image)
-            assert not saves_its_layers(host, image)
+        damage(host, one, *damaged)
         host.docker("tag", damaged[-1], "alias:1")
         registry.push("three" if engine == "sid" else "two", "moved")
 
@@ -118,15 +127,63 @@ def test_damaged_images_are_repaired_and_keep_their_content_and_their_tags(user,
         assert passes_on(user, two)
         for image in [*damaged, "alias:1"]:
             assert saves_its_layers(host, image)
-            assert host.docker("run", "--rm", "--network", "none", image, "sh", "-c", "cat /version") == "shared\n"
+            assert version_of(host, image) == "shared"
 
 
 @pytest.mark.parametrize("engine", ENGINES)
 def test_an_image_that_the_workers_own_pull_damages_is_repaired(user, engine):
     with host_with_images(user, engine) as (host, _, [one, two, _]):
-        host.docker("pull", one)
-        load_snapshot_of_0_4_0(host, one)
-        host.docker("rmi", one)
+        damage(host, one)
         host.start_worker()
+        assert passes_on(user, two)
+        assert saves_its_layers(host, two)
+
+
+@pytest.mark.parametrize(("engine", "fault"), [("trixie", "refusal"), ("sid", "refusal"), ("sid", "kill")])
+def test_an_interrupted_repair_loses_no_tag(user, engine, fault):
+    with host_with_images(user, engine) as (host, registry, [one, two, _]):
+        damage(host, one, two)
+        host.docker("tag", two, "alias:1")
+        host.docker("tag", two, "reused:1")
+        other = registry.push("other", "other")
+        host.docker("pull", other)
+        asked = threading.Event()
+
+        def fail_pull():
+            if fault == "kill":
+                host.worker.kill()
+            asked.set()
+
+        registry.lost_layer = (layer("shared"), fail_pull)
+        host.start_worker()
+        user.ok("submit", user.file({"image": two, "run": "true"}))
+        assert asked.wait(TIMEOUT_S)
+        user.call("cancel", "last")
+        assert not host.images("alias")
+        host.docker("tag", other, "reused:1")
+        registry.push("two", "moved")
+
+        registry.lost_layer = None
+        if fault == "kill":
+            host.worker.wait()
+            host.start_worker()
+        else:
+            assert passes_on(user, two)
+        for image, version in [(two, "shared"), ("alias:1", "shared"), ("reused:1", "other")]:
+            assert saves_its_layers(host, image)
+            assert version_of(host, image) == version
+
+
+@pytest.mark.parametrize("remedy", ["step", "prune"])
+def test_a_step_says_what_to_do_about_a_second_damaged_image_that_the_engine_does_not_list(user, remedy):
+    with host_with_images(user, "trixie") as (host, _, [one, two, three]):
+        damage(host, one, two, three)
+        host.start_worker()
+        failed = user.run({"image": two, "run": "true"})
+        assert failed.outcome() == "infra" and "docker image prune --all" in failed.text
+        if remedy == "step":
+            assert passes_on(user, three)
+        else:
+            host.docker("image", "prune", "--all", "--force")
         assert passes_on(user, two)
         assert saves_its_layers(host, two)

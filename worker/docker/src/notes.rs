@@ -1,5 +1,5 @@
 //! Notes of writes that might not be on the Engine's disk yet. A note from an earlier boot of the host says what a
-//! power cut may have damaged.
+//! power cut may have damaged. A note also keeps the names of an image while that image is being repaired.
 //!
 //! Each note is an empty volume with a label. So it is on the Engine, where every worker and every local run finds it,
 //! whichever state directory they have.
@@ -42,6 +42,17 @@ pub(crate) enum Topic {
     /// A power cut has interrupted a pull or load that began at `since_ms`, and its layers might still be on the
     /// Engine's disk.
     Orphans { since_ms: u64 },
+    /// A damaged image is being removed and pulled again. Any worker may finish that, in any boot.
+    Repair(RemovedImage),
+}
+
+/// All that is needed to bring an image back.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RemovedImage {
+    pub(crate) id: String,
+    /// The image's full reference by digest.
+    pub(crate) source: String,
+    pub(crate) tags: Vec<String>,
 }
 
 impl Note {
@@ -93,7 +104,7 @@ impl Note {
         self.worker.as_str() == api.worker()
     }
 
-    fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         format!("{PREFIX}{}", self.id.simple())
     }
 }

@@ -2,7 +2,9 @@
 //! every Docker Engine.
 
 mod authorities;
+mod catalog;
 mod credentials;
+mod damage;
 mod empty;
 pub(crate) mod exchanged;
 mod hash;
@@ -15,8 +17,9 @@ mod sync;
 mod unstarted;
 mod verify;
 
+pub(crate) use self::catalog::Images;
 pub(crate) use self::empty::{EMPTY_IMAGE, ensure_empty_image};
-pub(crate) use self::pull::{Images, discard};
+pub(crate) use self::pull::discard;
 pub(crate) use self::sync::{sync_by_engine, sync_image, sync_volumes};
 pub(crate) use self::unstarted::{read_tar, with_unstarted};
 pub(crate) use self::verify::{Verification, verify};

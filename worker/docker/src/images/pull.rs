@@ -1,35 +1,27 @@
-//! Pulls images. Steps that ask for the same image at the same time share one pull.
+//! Pulls an image from its registry, and asks registries about images.
 
-use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bollard::models::ImageInspect;
 use bollard::query_parameters::{CreateImageOptionsBuilder, RemoveImageOptions, RemoveImageOptionsBuilder};
-use futures_util::future::{BoxFuture, FutureExt, Shared};
 use futures_util::stream::StreamExt;
 use longshore_engine::call_limits::CallLimit;
-use longshore_engine::layers::{Layered, RegistryAccess};
+use longshore_engine::layers::RegistryAccess;
 use longshore_engine::{EngineError, HostCache, Image};
 use longshore_protocol::SnapshotId;
-use longshore_protocol::features::Build;
 use longshore_protocol::process::blocking;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
-use super::reference::{Reference, is_image_id};
-use super::repair::Repairs;
+use super::reference::Reference;
 use super::verify::{Verification, verify};
-use super::{authorities, credentials, hash, layered};
-use crate::api::{Api, Client, QUESTION, REMOVE_FILES, uses_containerd_store};
+use super::{authorities, credentials, hash};
+use crate::api::{Api, Client, QUESTION, REMOVE_FILES};
 use crate::notes::{Note, Topic};
 
 /// A pull counts as stuck after this long without progress. The Engine normally reports progress several times a
 /// second. There is no limit on the total time, which depends on the image and the network.
 const PULL_SILENCE: Duration = Duration::from_mins(5);
-
-/// A pull in progress. All callers that ask for the image meanwhile share its result, even an error.
-type Pull = Shared<BoxFuture<'static, Result<Image, EngineError>>>;
 
 /// What a pull does if the Engine already has an image with the requested name.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -40,152 +32,40 @@ pub(super) enum IfPresent {
     Repair,
 }
 
-/// Pulls and inspects the images of an Engine. Clones of this value share the pulls that are in progress.
-#[derive(Clone)]
-pub(crate) struct Images {
-    pub(super) api: Api,
+pub(super) struct Puller {
+    api: Api,
     /// The directory of Docker's own `config.json`.
     config_dir: Arc<Path>,
-    /// The pulls that have not ended, by full reference.
-    pulls: Arc<Mutex<HashMap<(Reference, IfPresent), Pull>>>,
-    pub(crate) verification: Arc<Verification>,
+    verification: Arc<Verification>,
     /// The images that were pulled since the worker last called `take_pulled`, which it does at least once an hour.
-    pulled: Arc<Mutex<Vec<HostCache>>>,
+    pulled: Mutex<Vec<HostCache>>,
     /// Limits the pulls that run at once. The wait for it does not count towards a pull's time limit.
-    limit: Arc<CallLimit>,
-    pub(super) repairs: Arc<Repairs>,
+    limit: CallLimit,
 }
 
-impl Images {
-    pub(crate) fn new(api: Api, config_dir: PathBuf) -> Self {
-        let limit = Arc::new(CallLimit::pulls());
-        Self {
-            api,
-            config_dir: config_dir.into(),
-            pulls: Arc::default(),
-            verification: Arc::default(),
-            pulled: Arc::default(),
-            limit,
-            repairs: Arc::default(),
-        }
+impl Puller {
+    pub(super) fn new(api: Api, config_dir: PathBuf, verification: Arc<Verification>) -> Self {
+        Self { api, config_dir: config_dir.into(), verification, pulled: Mutex::default(), limit: CallLimit::pulls() }
     }
 
-    /// What was pulled since the last call.
-    pub(crate) fn take_pulled(&self) -> Vec<HostCache> {
+    /// Makes an image this worker's to evict.
+    pub(super) fn record(&self, reference: &Reference, image: &Image) {
+        self.pulled.lock().push(HostCache::pulled(&reference.to_string(), image.hash));
+    }
+
+    pub(super) fn take_pulled(&self) -> Vec<HostCache> {
         std::mem::take(&mut self.pulled.lock())
     }
 
-    /// Pulls an image unless the Engine already has it.
-    pub(crate) async fn ensure(&self, text: &str) -> Result<Image, EngineError> {
-        let no_image = |reason: String| EngineError::NoImage { reference: text.to_owned(), reason };
-        if is_image_id(text) {
-            let here = self.api.inspect_image(text).await?.and_then(hash::describe);
-            return here.ok_or_else(|| no_image("no image of this id is here, and ids cannot be pulled".into()));
-        }
-        let reference = Reference::parse(text).map_err(no_image)?;
-        if let Some(image) = self.inspect_verified(&reference).await?.and_then(hash::describe) {
-            return Ok(image);
-        }
-        if is_built(&reference) {
-            return Err(no_image("it has not been built here".into()));
-        }
-        self.join_pull(text, reference, IfPresent::Keep).await
-    }
-
-    /// Pulls a tag even if the Engine already has it. Ids, digests and built images are not refreshed, because they
-    /// cannot change.
-    pub(crate) async fn refresh(&self, text: &str) -> Result<Image, EngineError> {
-        match Reference::parse(text) {
-            Ok(reference) if reference.is_tag() && !is_image_id(text) && !is_built(&reference) => {
-                self.join_pull(text, reference, IfPresent::Refresh).await
-            }
-            _ => self.ensure(text).await,
-        }
-    }
-
-    /// Describes an image if the Engine has it.
-    pub(crate) async fn find(&self, text: &str) -> Result<Option<Layered>, EngineError> {
-        let reference = Reference::parse(text);
-        let found = match &reference {
-            _ if is_image_id(text) => self.api.inspect_image(text).await?,
-            Ok(reference) => self.inspect_verified(reference).await?,
-            Err(_) => return Ok(None),
-        };
-        Ok(found.and_then(|found| layered::describe(found, reference.as_ref().ok())))
-    }
-
-    /// The login and the certificate authorities that a pull from this registry host would use.
-    pub(crate) async fn registry_access(&self, host: &str) -> RegistryAccess {
+    pub(super) async fn registry_access(&self, host: &str) -> RegistryAccess {
         let login = credentials::find(&self.config_dir, host).await.map(credentials::Credentials::into_login);
         let dir = Arc::clone(&self.config_dir);
         let host = host.to_owned();
         RegistryAccess { login, authorities: blocking(move || authorities::read(&dir, &host)).await }
     }
 
-    /// Inspects an image, and waits if it is still being verified. A pull tags its image before the verification.
-    /// A damaged image counts as missing, so that its pull repairs it.
-    async fn inspect_verified(&self, reference: &Reference) -> Result<Option<ImageInspect>, EngineError> {
-        loop {
-            let found = self.api.inspect_image(&reference.to_string()).await?;
-            if let Some(found) = &found
-                && Box::pin(self.awaits_repair(found)).await?
-            {
-                return Ok(None);
-            }
-            if found.is_none() || !self.verification.is_on() {
-                return Ok(found);
-            }
-            let pull = self.pulls().iter().find(|((pulled, _), _)| pulled == reference).map(|(_, pull)| pull.clone());
-            let Some(pull) = pull else { return Ok(found) };
-            drop(pull.await);
-        }
-    }
-
-    async fn look_up(&self, reference: &Reference) -> Result<Option<Image>, EngineError> {
+    pub(super) async fn look_up(&self, reference: &Reference) -> Result<Option<Image>, EngineError> {
         Ok(self.api.inspect_image(&reference.to_string()).await?.and_then(hash::describe))
-    }
-
-    /// Starts pulling an image unless a pull of it is already in progress, and waits for the result.
-    async fn join_pull(&self, text: &str, reference: Reference, if_present: IfPresent) -> Result<Image, EngineError> {
-        let key = (reference.clone(), if_present);
-        let begin = || {
-            // The pull runs in its own task, so that it continues if the step that asked first is cancelled.
-            let task = tokio::spawn(self.clone().pull_and_forget(reference, if_present));
-            async move { task.await.unwrap_or_else(|error| Err(panicked(&error))) }.boxed().shared()
-        };
-        let pull = self.pulls().entry(key).or_insert_with(begin).clone();
-        // Each caller may have written the reference differently, so the error quotes the caller's own spelling.
-        pull.await.map_err(|mut error| {
-            if let EngineError::NoImage { reference, .. } | EngineError::RateLimited { reference, .. } = &mut error {
-                text.clone_into(reference);
-            }
-            error
-        })
-    }
-
-    async fn pull_and_forget(self, reference: Reference, if_present: IfPresent) -> Result<Image, EngineError> {
-        let answer = self.pull_and_repair(&reference, if_present).await;
-        self.pulls().remove(&(reference, if_present));
-        answer
-    }
-
-    async fn pull_and_repair(&self, reference: &Reference, if_present: IfPresent) -> Result<Image, EngineError> {
-        let pulled = self.pull_if_needed(reference, if_present).await;
-        let may_be_here = matches!(pulled, Ok(_) | Err(EngineError::Refused { .. }));
-        if !may_be_here || !Box::pin(self.repair(reference)).await? {
-            return pulled;
-        }
-        let image = self.look_up(reference).await?.ok_or_else(|| {
-            let reason = format!(
-                "{reference} lacks the blobs of its layers, because Docker does not pull a layer that is already \
-                 unpacked (moby#49784); remove it, and the images and containers that share its layers"
-            );
-            EngineError::Refused { operation: "pull", status: 500, reason }
-        })?;
-        if pulled.is_err() {
-            self.pulled.lock().push(HostCache::pulled(&reference.to_string(), image.hash));
-        }
-        Ok(image)
     }
 
     pub(super) async fn pull_if_needed(
@@ -227,7 +107,7 @@ impl Images {
             }
             super::sync::sync_image(&self.api, &image.id.0).await?;
             if if_present != IfPresent::Repair {
-                self.pulled.lock().push(HostCache::pulled(&reference.to_string(), image.hash));
+                self.record(reference, &image);
             }
         }
         note.close(&self.api).await;
@@ -254,22 +134,7 @@ impl Images {
         pulled
     }
 
-    /// Whether a local image was pulled from its registry, which its digest normally shows. The containerd store also
-    /// gives digests to built and loaded images, so with that store the registry must confirm the digest.
-    pub(crate) async fn is_from_registry(&self, text: &str) -> Result<bool, EngineError> {
-        let digest = self.find(text).await?.and_then(|found| found.digest);
-        let (Some(digest), Ok(reference)) = (digest, Reference::parse(text)) else { return Ok(false) };
-        if !uses_containerd_store(&self.api.limited("info", QUESTION, self.api.client().info()).await?) {
-            return Ok(true);
-        }
-        match self.registry_digest(&format!("{}@{digest}", reference.name())).await {
-            Err(EngineError::NoImage { .. }) => Ok(false),
-            answer => answer.map(|_| true),
-        }
-    }
-
-    /// Asks the registry for an image's digest. For a multi-platform image, the digest covers all platforms.
-    pub(crate) async fn registry_digest(&self, text: &str) -> Result<String, EngineError> {
+    pub(super) async fn registry_digest(&self, text: &str) -> Result<String, EngineError> {
         let no_image = |reason: String| EngineError::NoImage { reference: text.to_owned(), reason };
         let reference = Reference::parse(text).map_err(no_image)?;
         let (client, _) = self.client_for(&reference).await;
@@ -311,10 +176,6 @@ impl Images {
             }
         }
     }
-
-    fn pulls(&self) -> MutexGuard<'_, HashMap<(Reference, IfPresent), Pull>> {
-        self.pulls.lock()
-    }
 }
 
 /// Removes a pulled image that may be damaged. If a container uses the image, the image only loses its name.
@@ -324,14 +185,6 @@ pub(crate) async fn discard(api: &Api, reference: &str) -> Result<(), EngineErro
         Err(EngineError::Refused { status: 404, .. }) => Ok(()),
         answer => answer.map(drop),
     }
-}
-
-fn is_built(reference: &Reference) -> bool {
-    reference.name().strip_prefix("docker.io/") == Some(Build::REPOSITORY)
-}
-
-fn panicked(error: &tokio::task::JoinError) -> EngineError {
-    EngineError::Refused { operation: "pull", status: 500, reason: format!("the pull ended early: {error}") }
 }
 
 /// Distinguishes a missing or forbidden image from a failing registry. The Engine forwards the registry's message, but

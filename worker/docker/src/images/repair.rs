@@ -3,73 +3,137 @@
 //! A pull skips each layer that is already unpacked, even if its blob is gone (moby#49784). The exchanged snapshots of
 //! 0.4.0 keep the layers of a removed base image in that state. An image that is pulled meanwhile cannot be saved, and
 //! newer Engines hide its configuration. A pull fetches the blobs only after everything that holds the layer is gone.
+//!
+//! INVARIANT: an image is removed only while a [`Note`] has its source and its tags.
 
-use std::collections::{BTreeSet, HashSet};
-use std::pin::pin;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::sync::Arc;
 
 use bollard::models::{ImageInspect, ImageSummary};
-use futures_util::StreamExt as _;
-use longshore_engine::{EngineError, ImageId};
+use longshore_engine::{EngineError, Image, ImageId};
 use parking_lot::Mutex;
 
-use super::pull::{IfPresent, Images, discard};
+use super::damage::lacks_blobs;
+use super::exchanged;
+use super::pull::{IfPresent, Puller, discard};
 use super::reference::Reference;
-use super::{exchanged, saved};
-use crate::api::{Api, CONTAINERD_DRIVER, QUESTION, errors};
+use crate::api::{Api, CONTAINERD_DRIVER, errors};
+use crate::notes::{Note, RemovedImage, Topic};
 
-/// `docker save` writes only the manifests of a damaged image. They are far smaller than this.
-const MANIFESTS_BYTES_MAX: usize = 1 << 20;
-
-#[derive(Default)]
 pub(super) struct Repairs {
-    /// The ids of the images that need no repair, or whose repair has been tried.
+    api: Api,
+    puller: Arc<Puller>,
+    /// The ids of the images that need no repair, or that cannot be removed and pulled again.
     checked: Mutex<HashSet<String>>,
     /// Held during a repair, so that no other repair pulls an image before the layer is gone.
     running: tokio::sync::Mutex<()>,
 }
 
-/// A damaged image that a registry has.
-struct Damaged {
-    id: String,
-    tags: Vec<Reference>,
-    /// The image's reference by digest.
-    source: Reference,
-}
+impl Repairs {
+    pub(super) fn new(api: Api, puller: Arc<Puller>) -> Self {
+        Self { api, puller, checked: Mutex::default(), running: tokio::sync::Mutex::default() }
+    }
 
-impl Images {
     /// Whether an image that the Engine describes should be repaired before its use.
-    pub(super) async fn awaits_repair(&self, found: &ImageInspect) -> Result<bool, EngineError> {
+    pub(super) async fn is_needed(&self, found: &ImageInspect) -> Result<bool, EngineError> {
         // The Engines that report a descriptor describe no damaged image.
         let may_be_damaged =
             found.descriptor.is_none() && found.graph_driver.as_ref().is_some_and(|it| it.name == CONTAINERD_DRIVER);
         let Some(id) = found.id.as_ref().filter(|_| may_be_damaged) else { return Ok(false) };
         let is_ours = found.repo_tags.iter().flatten().all(|name| name.starts_with("longshore/"));
-        if is_ours || self.repairs.checked.lock().contains(id) {
+        if is_ours || self.checked.lock().contains(id) {
             return Ok(false);
         }
-        // Without such a snapshot, any damage has another cause, and might come back after each pull.
-        let is_damaged = !self.orphans().await?.is_empty() && lacks_blobs(&self.api, id).await?;
+        // Otherwise any damage has another cause, and might come back after each pull.
+        let has_cause = !self.orphans().await?.is_empty() || !self.unfinished().await?.is_empty();
+        let is_damaged = has_cause && lacks_blobs(&self.api, id).await?;
         if !is_damaged {
-            self.repairs.checked.lock().insert(id.clone());
+            self.checked.lock().insert(id.clone());
         }
         Ok(is_damaged)
     }
 
-    /// Repairs all damaged images if `wanted` is one of them, because each of them holds the layer too. Returns whether
-    /// `wanted` was damaged.
-    pub(super) async fn repair(&self, wanted: &Reference) -> Result<bool, EngineError> {
+    /// Repairs all damaged images if `wanted` is one of them, because each of them holds the layer too. Returns `None`
+    /// if `wanted` was not damaged.
+    pub(super) async fn repair(&self, wanted: &Reference) -> Result<Option<Image>, EngineError> {
         let found = self.api.inspect_image(&wanted.to_string()).await?;
         let is_damaged = match &found {
-            Some(found) => self.awaits_repair(found).await?,
+            Some(found) => self.is_needed(found).await?,
             None => lacks_blobs(&self.api, &wanted.to_string()).await?,
         };
         if !is_damaged {
-            return Ok(false);
+            return Ok(None);
         }
-        let _only_one = self.repairs.running.lock().await;
-        let repaired = Box::pin(self.pull_damaged_again(wanted, found.as_ref())).await;
-        self.repairs.checked.lock().extend(found.and_then(|found| found.id));
-        repaired.map(|()| true)
+        let _only_one = self.running.lock().await;
+        Box::pin(self.pull_damaged_again(wanted, found.as_ref())).await?;
+        let unfinished = self.unfinished().await?;
+        let is_finished = |image: &Image| unfinished.iter().all(|(_, noted)| noted.id != image.id.0);
+        let Some(image) = self.puller.look_up(wanted).await?.filter(is_finished) else {
+            let reason = format!(
+                "{wanted} lacks the blobs of its layers, because Docker does not pull a layer that is already unpacked \
+                 (moby#49784); remove it, and the images and containers that share its layers; if `docker images` \
+                 does not list them, `docker image prune --all` removes them with all other unused images"
+            );
+            return Err(EngineError::Refused { operation: "pull", status: 500, reason });
+        };
+        self.checked.lock().insert(image.id.0.clone());
+        Ok(Some(image))
+    }
+
+    /// Goes on with the unfinished repairs of all workers. Fails if `wanted` is a name that may still get its image
+    /// back.
+    pub(super) async fn finish(&self, wanted: Option<&Reference>) -> Result<(), EngineError> {
+        let _only_one = self.running.lock().await;
+        self.restore_all(wanted).await
+    }
+
+    async fn restore_all(&self, wanted: Option<&Reference>) -> Result<(), EngineError> {
+        let mut of_wanted = Ok(());
+        for (note, image) in self.unfinished().await? {
+            let Err(error) = Box::pin(self.restore(&note, &image)).await else { continue };
+            if wanted.is_some_and(|it| has_name(&image, it)) && !matches!(error, EngineError::NoImage { .. }) {
+                of_wanted = Err(error);
+            } else {
+                let RemovedImage { source, tags, .. } = &image;
+                let volume = note.name();
+                tracing::warn!(source, ?tags, volume, %error, "cannot restore an image; remove the volume to give up");
+            }
+        }
+        of_wanted
+    }
+
+    /// Pulls a removed image, and gives it its tags again. Its note stays open while it is damaged, because some
+    /// Engines do not list a damaged image, and the next repair must remove it too.
+    async fn restore(&self, note: &Note, RemovedImage { id, source, tags }: &RemovedImage) -> Result<(), EngineError> {
+        let mut is_damaged = lacks_blobs(&self.api, id).await?;
+        if !is_damaged {
+            let source = Reference::parse(source).map_err(|reason| errors::refused("pull", 500, reason))?;
+            let pulled = self.puller.pull_if_needed(&source, IfPresent::Repair).await;
+            // The pull of an image that is damaged again can count as failed.
+            is_damaged = lacks_blobs(&self.api, id).await?;
+            if !is_damaged {
+                pulled?;
+            }
+        }
+        for tag in tags {
+            // Somebody may have given the tag to another image since.
+            if self.api.inspect_image(tag).await?.is_none() {
+                self.api.tag_image(id, tag).await?;
+            }
+        }
+        if !is_damaged {
+            note.close(&self.api).await;
+        }
+        Ok(())
+    }
+
+    async fn unfinished(&self) -> Result<Vec<(Note, RemovedImage)>, EngineError> {
+        let with_image = |note: Note| {
+            let Topic::Repair(image) = &note.topic else { return None };
+            let image = image.clone();
+            Some((note, image))
+        };
+        Ok(Note::list(&self.api).await?.into_iter().filter_map(with_image).collect())
     }
 
     /// The ids of the snapshots of 0.4.0 whose base image is gone.
@@ -87,24 +151,29 @@ impl Images {
     /// `found` describes `wanted`, unless the Engine hides its configuration.
     async fn pull_damaged_again(&self, wanted: &Reference, found: Option<&ImageInspect>) -> Result<(), EngineError> {
         let all = self.api.filter_images(&[]).await?;
-        let mut suspects = Vec::new();
+        let noted: Vec<_> = self.unfinished().await?.into_iter().map(|(_, image)| image).collect();
+        let mut suspects = BTreeMap::new();
         // An Engine that describes damaged images does not list them.
-        if let Some(ImageInspect { id: Some(id), repo_tags, .. }) = found {
-            suspects.push((id, repo_tags.as_deref().unwrap_or_default()));
+        if let Some(found) = found {
+            let mut known = vec![found.clone()];
+            for image in &noted {
+                known.extend(self.api.inspect_image(&image.id).await?);
+            }
+            suspects.extend(known.into_iter().filter_map(|it| Some((it.id?, it.repo_tags.unwrap_or_default()))));
         } else {
             for image in &all {
                 if self.api.inspect_image(&image.id).await?.is_none() {
-                    suspects.push((&image.id, &image.repo_tags));
+                    suspects.insert(image.id.clone(), image.repo_tags.clone());
                 }
             }
         }
         let mut damaged = Vec::new();
-        for (id, names) in suspects {
+        for (id, names) in &suspects {
             if !self.is_in_use(id).await? && lacks_blobs(&self.api, id).await? {
                 damaged.extend(self.find_source(id, names, wanted).await);
             }
         }
-        if !damaged.iter().any(|image| image.tags.contains(wanted) || image.source == *wanted) {
+        if !damaged.iter().any(|image| has_name(image, wanted)) {
             return Ok(());
         }
         let is_damaged = |ImageId(base): ImageId| damaged.iter().any(|image| image.id == base);
@@ -115,17 +184,17 @@ impl Images {
                 discard(&self.api, &snapshot).await?;
             }
         }
-        // Go on after an error, so that each image that was removed is pulled again.
-        let mut first_error = Ok(());
-        for Damaged { id, tags, source } in &damaged {
-            let tags: Vec<_> = tags.iter().map(Reference::to_string).collect();
-            tracing::warn!(%source, ?tags, "an image lacks the blobs of its layers, so it is removed and pulled again");
-            first_error = first_error.and(discard(&self.api, id).await);
-        }
         for image in &damaged {
-            first_error = first_error.and(self.pull_back(image).await);
+            if !noted.contains(image) {
+                Note::open(&self.api, Topic::Repair(image.clone())).await?;
+            }
         }
-        first_error
+        let mut removed = Ok(());
+        for RemovedImage { id, source, tags } in &damaged {
+            tracing::warn!(source, ?tags, "an image lacks the blobs of its layers, so it is removed and pulled again");
+            removed = removed.and(discard(&self.api, id).await);
+        }
+        removed.and(self.restore_all(Some(wanted)).await)
     }
 
     async fn is_in_use(&self, id: &str) -> Result<bool, EngineError> {
@@ -133,7 +202,7 @@ impl Images {
     }
 
     /// Looks for a repository that has exactly this image. Its tags may have moved since the pull.
-    async fn find_source(&self, id: &str, names: &[String], wanted: &Reference) -> Option<Damaged> {
+    async fn find_source(&self, id: &str, names: &[String], wanted: &Reference) -> Option<RemovedImage> {
         // The Engine lists a damaged image's id among its names.
         let names = names.iter().filter(|name| *name != id);
         let names: Vec<_> = names.filter_map(|name| Reference::parse(name).ok()).collect();
@@ -144,49 +213,21 @@ impl Images {
         }
         for repository in repositories {
             let source = format!("{repository}@{id}");
-            if self.registry_digest(&source).await.is_ok() {
-                let tags = names.into_iter().filter(Reference::is_tag).collect();
-                return Some(Damaged { id: id.to_owned(), tags, source: Reference::parse(&source).ok()? });
+            if self.puller.registry_digest(&source).await.is_ok() {
+                let tags = names.iter().filter(|name| name.is_tag()).map(Reference::to_string).collect();
+                return Some(RemovedImage { id: id.to_owned(), source, tags });
             }
         }
         None
     }
+}
 
-    /// Pulls a removed image, and gives it its tags again.
-    async fn pull_back(&self, Damaged { id, tags, source }: &Damaged) -> Result<(), EngineError> {
-        let pulled = Box::pin(self.pull_if_needed(source, IfPresent::Repair)).await;
-        // An image that is still damaged counts as a failed pull, but must get its tags back too.
-        for tag in tags {
-            if let Err(error) = self.api.tag_image(id, &tag.to_string()).await {
-                return pulled.and(Err(error));
-            }
-        }
-        pulled.map(drop)
-    }
+fn has_name(image: &RemovedImage, name: &Reference) -> bool {
+    let name = name.to_string();
+    image.source == name || image.tags.contains(&name)
 }
 
 /// The ordinary image below an exchanged snapshot.
 fn base_of(image: &ImageSummary) -> Option<ImageId> {
     exchanged::base_in(&image.labels)?.id
-}
-
-/// Whether the Engine has an image, and saves it without its layers.
-async fn lacks_blobs(api: &Api, image: &str) -> Result<bool, EngineError> {
-    let api = api.clone();
-    let image = image.to_owned();
-    // A task reads the archive to its end, because Engine 26 keeps the blobs of an interrupted save for ever.
-    let read = tokio::spawn(async move {
-        let mut pieces = pin!(api.client().export_image(&image));
-        let mut archive = Vec::new();
-        while let Some(piece) = api.limited("save", QUESTION, async { pieces.next().await.transpose() }).await? {
-            if archive.len() < MANIFESTS_BYTES_MAX {
-                archive.extend_from_slice(&piece);
-            }
-        }
-        Ok(archive.len() < MANIFESTS_BYTES_MAX && saved::lacks_layers(&archive).unwrap_or(false))
-    });
-    match read.await.map_err(|error| errors::refused("save", 500, error.to_string()))? {
-        Err(EngineError::Refused { .. }) => Ok(false),
-        answer => answer,
-    }
 }

@@ -21,8 +21,13 @@ use tokio::sync::Mutex;
 use crate::notes::Note;
 use crate::parts::{Parts, RemoteRecovery};
 
-/// Removes what a power cut has damaged before this worker started.
+/// Removes what a power cut has damaged before this worker started, and finishes the interrupted repairs of images.
 pub(crate) async fn at_start(parts: &Parts, scratch: &Path) -> Result<(), EngineError> {
+    remove_damage(parts, scratch).await?;
+    parts.images.finish_repairs().await
+}
+
+async fn remove_damage(parts: &Parts, scratch: &Path) -> Result<(), EngineError> {
     if parts.api.data_root().await?.is_some() {
         return Box::pin(transfers::recover(parts, scratch)).await;
     }
