@@ -115,7 +115,13 @@ def download_java_tools():
     (to / "wanted").write_text(pom)
 
 
+def download_yarns():
+    packages = [f"@yarnpkg/cli-dist@{version}" for version in projects.MODERN_YARNS]
+    run("npm", "cache", "add", "--silent", "--prefer-offline", *packages, cwd=FOLDER)
+
+
 for real in PROJECTS:
     for release in real.releases:
         download(real, release)
 download_java_tools()
+download_yarns()

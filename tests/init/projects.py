@@ -142,6 +142,9 @@ YARN_4 = NPM.but(
     leftovers={},
 )
 
+# `download.py` fetches these. Each writes another format of the lock file.
+MODERN_YARNS = ["2.4.2", "3.8.7", "4.10.3"]
+
 CARGO = Project(
     "rust",
     {

@@ -123,6 +123,27 @@ def test_a_workspace_package_that_only_the_installation_builds_is_built_again_af
     assert (broken.code, broken.total) == (1, 220) and broken.has_reused("prices")
 
 
+@pytest.mark.parametrize("version", projects.MODERN_YARNS)
+def test_a_yarn_workspace_without_scripts_of_its_own_builds_and_tests_its_members_in_order(user, version):
+    fees = {"name": "fees", "version": "1.0.0", "main": "built.js", "scripts": {"build": "cp fee.js built.js"}}
+    app = projects.PACKAGE | {"devDependencies": {"fees": "workspace:*"}}
+    app["scripts"] = app["scripts"] | {"build": "node src/fee.js && mkdir -p dist && cp src/*.js dist/"}
+    files = projects.NPM.files_in("app") | {"app/package.json": json.dumps(app)}
+    files |= {"app/src/fee.js": 'module.exports = require("fees");\n', "fees/fee.js": "exports.FEE = 1;\n"}
+    files |= {"fees/package.json": json.dumps(fees), "package.json": json.dumps({"workspaces": ["app", "fees"]})}
+    # Yarn 2 does not know `node:test`.
+    test = 'const { total } = require("./dist/shop");\nconsole.log("total", total);\nprocess.exit(+(total > 200));\n'
+    files["app/shop.test.js"] = test
+    lock = f"npm install --global @yarnpkg/cli-dist@{version} && yarn install"
+    user.check_out(projects.YARN_4.but(files, without=["shop.test.js", "src/shop.js", "src/fee.js"], lock=lock))
+    user.init()
+    first = user.run()
+    assert (first.code, first.total) == (0, 121)
+    user.set_fee(100, "fees/fee.js")
+    broken = user.run()
+    assert (broken.code, broken.total) == (1, 220) and broken.has_reused("prices")
+
+
 def test_a_failure_in_any_module_of_a_go_workspace_fails_the_run(user):
     files = projects.GO.files_in("a")
     files |= {"b/go.mod": "module packages.test/b\n", "b/b.go": "package b\n", "unused/go.mod": "module unused\n"}

@@ -63,15 +63,55 @@ def test_a_go_module_that_is_added_later_is_tested(user):
     assert user.run().code == 1
 
 
-@pytest.mark.parametrize("others", ["", "nightly = []\n"], ids=["all", "some"])
-def test_the_tests_behind_a_cargo_feature_run(user, others):
+# Each is the features that conflict or cannot be built, and their code. None shows that in the crate's root file.
+OBSTACLES = {
+    "none": ("", ""),
+    "duplicates": ("a = []\nb = []\n", '#[cfg(feature = "a")]\nfn f() {}\n#[cfg(feature = "b")]\nfn f() {}\n'),
+    "refusal": ("a = []\n", '#[cfg(feature = "a")]\ncompile_error!("only for Windows");\n'),
+    "library": ("a = []\n", '#[cfg(feature = "a")]\n#[link(name = "missing")]\nextern "C" {}\n'),
+}
+
+
+def with_features(features, code, root=""):
+    """A project whose test needs the feature `sum`."""
     files = projects.CARGO.files
-    manifest = files["Cargo.toml"] + f'\n[features]\nsum = []\n{others}\n[[test]]\nname = "total"\n'
-    library = '#![cfg_attr(feature = "nightly", feature(test))]\n' * bool(others) + files["src/lib.rs"]
-    start(user, projects.CARGO.but({"Cargo.toml": manifest + 'required-features = ["sum"]\n', "src/lib.rs": library}))
+    manifest = f'\n[features]\n{features}sum = []\n\n[[test]]\nname = "total"\nrequired-features = ["sum"]\n'
+    sources = {"src/lib.rs": f"{root}mod more;\n{files['src/lib.rs']}", "src/more.rs": code}
+    return projects.CARGO.but(sources | {"Cargo.toml": files["Cargo.toml"] + manifest})
+
+
+@pytest.mark.parametrize("obstacle", OBSTACLES)
+def test_the_tests_behind_a_cargo_feature_run(user, obstacle):
+    start(user, with_features(*OBSTACLES[obstacle]))
     user.set_fee(100)
     broken = user.run()
     assert (broken.code, broken.total) == (1, 220) and broken.has_reused("prices")
+
+
+def test_a_cargo_feature_that_is_added_later_must_compile_and_pass(user):
+    start(user, with_features("nightly = []\n", "", root='#![cfg_attr(feature = "nightly", feature(test))]\n'))
+    user.edit("Cargo.toml", "sum = ", "later = []\nsum = ")
+    user.write(".", {"src/more.rs": '#[cfg(all(feature = "later", feature = "sum"))]\n#[test]\nfn t() { panic!() }\n'})
+    assert "more::t ... FAILED" in user.run().test_log
+    user.write(".", {"src/more.rs": '#[cfg(feature = "later")]\nfn f() { typo() }\n'})
+    broken = user.run()
+    assert broken.code == 1 and "The feature later does not compile" in broken.test_log
+    user.edit(".longshore/ci.yaml", "skip=''", "skip='later'")
+    assert user.run().code == 0
+
+
+@pytest.mark.parametrize("resolver", ["1", "2"])
+def test_a_members_feature_is_tested_without_the_default_that_it_conflicts_with(user, resolver):
+    manifest = '[package]\nname = "part"\nversion = "0.1.0"\n[features]\ndefault = ["a"]\na = []\nb = []\n'
+    code = OBSTACLES["duplicates"][1] + '#[cfg(feature = "b")]\n#[test]\nfn t() { assert!(true) }\n'
+    project = with_features("", "")
+    root = project.files["Cargo.toml"] + f'[workspace]\nmembers = ["part"]\nresolver = "{resolver}"\n'
+    user.check_out(project.but({"Cargo.toml": root, "part/Cargo.toml": manifest, "part/src/lib.rs": code}))
+    user.init()
+    first = user.run()
+    assert (first.code, first.total) == (0, 121)
+    user.edit("part/src/lib.rs", "true", "false")
+    assert "t ... FAILED" in user.run().test_log
 
 
 def test_a_build_on_the_users_machine_does_not_count_even_if_git_does_not_ignore_it(user):

@@ -99,28 +99,13 @@ fn the_requirements_files_that_others_name_are_in_the_cache_key() {
 }
 
 #[test]
-fn all_cargo_features_are_tested_unless_some_cannot_be() {
-    let tests_of = |features: &str, library: &str| {
-        let pipeline = pipeline_for(&[("Cargo.toml", &format!("[features]\n{features}")), ("src/lib.rs", library)]);
-        let flags =
-            pipeline.lines().filter_map(|line| line.trim().strip_prefix("cargo test --workspace --no-fail-fast"));
-        flags.map(|flags| flags.trim().to_owned()).collect::<Vec<_>>()
-    };
-    assert_eq!(tests_of("", ""), ["--all-features"]);
-    assert_eq!(tests_of("a = []", "#![cfg_attr(docsrs, feature(doc_cfg))]"), ["", "--all-features"]);
-    let unstable = "#![cfg_attr(feature = \"simd\", feature(portable_simd))]";
-    assert_eq!(tests_of("a = []\nsimd = []\nfull = ['a', 'simd']", unstable), ["", "--features a"]);
-    let conflict = "#[cfg(all(feature = \"a\",\n feature = \"b\"))]\ncompile_error!(\"choose one\");";
-    assert_eq!(tests_of("default = ['a']\na = []\nb = []\nc = []", conflict), ["", "--features c"]);
-}
-
-#[test]
 fn a_project_gets_the_commands_of_its_own_tools() {
     let package = |text| [("package.json", text)];
     let pyproject = |text| [("pyproject.toml", text)];
     for (files, part) in [
         (package(r#"{"packageManager": "pnpm@9.1.0"}"#), "npm install --global --force pnpm@9.1.0\n"),
         (package(r#"{"packageManager": "yarn@4.5.0"}"#), "yarn install --immutable"),
+        (package(r#"{"packageManager": "yarn@2.4.3"}"#), "@yarnpkg/cli-dist@2\n"),
         ([("main.zig", "")], "exit 1\n"),
         ([("Makefile", "all: a\ncheck lint: all\n")], "make check\n"),
         (pyproject("project.name = 'a'\ntool.uv.sources.core.path = 'core'"), "uv sync --all-packages"),

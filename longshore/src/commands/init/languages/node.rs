@@ -20,6 +20,21 @@ const CHECK_SCRIPTS: [&str; 6] = ["lint", "check", "typecheck", "type-check", "t
 const REMOVE_SCRIPTS: &str = r"find . -name package.json -exec node -e 'for (const file of process.argv.slice(1))
   try { fs.writeFileSync(file, JSON.stringify({ ...require(file), scripts: undefined })) } catch { }' {} +";
 
+/// Runs a script in each member after the members that it depends on. Yarn 2 and 3 have `workspaces foreach` only with
+/// a plugin, and that command either ignores `devDependencies` or fails if they form a cycle.
+const IN_EACH_YARN_MEMBER: &str = r#"yarn workspaces list --json --verbose | node -e '
+  const members = fs.readFileSync(0, "utf8").trim().split("\n").map(line => JSON.parse(line)), name = process.argv[1]
+  function run(dir) {
+    const member = members.find(it => it.location == dir)
+    if (member.isVisited) return
+    member.isVisited = true
+    member.workspaceDependencies.forEach(run)
+    const { scripts = {} } = require(path.resolve(dir, "package.json"))
+    if (scripts[name] && !scripts[name].includes("no test specified"))
+      child_process.execFileSync("yarn", ["run", name], { cwd: dir, stdio: "inherit" })
+  }
+  members.forEach(it => run(it.location))'"#;
+
 struct PackageManager {
     program: &'static str,
     /// The npm package that has the program, unless the image has it.
@@ -141,17 +156,9 @@ fn pnpm(project: &Project, pinned: Option<&str>) -> Result<PackageManager, Failu
 fn yarn(project: &Project, pinned: Option<&str>) -> Result<PackageManager, Failure> {
     // Since version 2, Yarn has another lock format, another package and other flags.
     let pins_modern = pinned.is_some_and(|version| version_numbers(version).first() > Some(&1));
-    if pins_modern || project.text("yarn.lock")?.contains("__metadata:") {
-        return Ok(PackageManager {
-            program: "yarn",
-            release: Some(format!("@yarnpkg/cli-dist@{}", pinned.unwrap_or("4"))),
-            files: "{yarn.lock,.yarnrc.yml,.yarn/releases,.yarn/plugins,.yarn/patches,patches}",
-            install: "if [ -f yarn.lock ]; then yarn install --immutable; else yarn install --no-immutable; fi".into(),
-            // The cache also gets the project's own `file:` dependencies, of which the prefetch has only the manifests.
-            prefetch: "yarn install --no-immutable --mode=skip-build || true\nrm -f ~/.yarn/berry/cache/*-file-*"
-                .into(),
-            in_each_member: "yarn workspaces foreach --all --topological run",
-        });
+    let lock = project.text("yarn.lock")?;
+    if pins_modern || lock.contains("__metadata:") {
+        return Ok(modern_yarn(pinned.filter(|_| pins_modern).unwrap_or_else(|| writer_of(&lock))));
     }
     let install = "yarn install --frozen-lockfile";
     Ok(PackageManager {
@@ -163,6 +170,39 @@ fn yarn(project: &Project, pinned: Option<&str>) -> Result<PackageManager, Failu
         // Yarn 1 fails for a package that lacks the script.
         in_each_member: "npm --workspaces --if-present run",
     })
+}
+
+fn modern_yarn(version: &str) -> PackageManager {
+    // The package lacks the last release of Yarn 2.
+    let (version, skip_builds) = if version_numbers(version).first() == Some(&2) {
+        ("2", "--skip-builds")
+    } else {
+        (version, "--mode=skip-build")
+    };
+    PackageManager {
+        program: "yarn",
+        release: Some(format!("@yarnpkg/cli-dist@{version}")),
+        files: "{yarn.lock,.yarnrc.yml,.yarn/releases,.yarn/plugins,.yarn/patches,patches}",
+        install: "if [ -f yarn.lock ]; then yarn install --immutable; else yarn install --no-immutable; fi".to_owned(),
+        // The cache also gets the project's own `file:` dependencies, of which the prefetch has only the manifests.
+        prefetch: format!("yarn install --no-immutable {skip_builds} || true\nrm -f ~/.yarn/berry/cache/*-file-*"),
+        in_each_member: IN_EACH_YARN_MEMBER,
+    }
+}
+
+/// The releases of Yarn that write a lock file's format. Others would rewrite the file, which fails the installation.
+fn writer_of(lock: &str) -> &'static str {
+    let metadata = lock.split_once("__metadata:").unwrap_or_default().1.split("\n\n").next().unwrap_or_default();
+    let number = |key: &str| version_numbers(metadata.split_once(key)?.1).first().copied();
+    match (number("version:"), number("cacheKey:")) {
+        (Some(4), Some(8)) => "3.0",
+        (Some(4), _) => "2",
+        (Some(5), _) => "3.1",
+        (Some(6), _) => "3",
+        (Some(8), _) => "4.0 - 4.13",
+        (Some(9), _) => "4.14",
+        _ => "4",
+    }
 }
 
 fn major_version(project: &Project, package: &Value) -> Result<u32, Failure> {
