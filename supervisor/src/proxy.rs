@@ -5,10 +5,12 @@ use std::io;
 use std::net::{Ipv4Addr, TcpListener};
 use std::os::fd::{AsFd as _, BorrowedFd};
 use std::path::PathBuf;
+use std::time::Duration;
 
 use longshore_supervisor::network::frames::GREETING;
 use longshore_supervisor::wire::PROXY_PORT;
 use rustix::event::PollFlags;
+use rustix::net::sockopt::{set_socket_keepalive, set_tcp_keepidle};
 
 use crate::link;
 use crate::relay::Relay;
@@ -17,6 +19,9 @@ use crate::sys::Ready;
 /// The most concurrent connections through the proxy. Further connections wait. npm opens 15 for each host, uv 50. Each
 /// connection may hold two read buffers, which count as the step's memory.
 const CONNECTIONS_MAX: usize = 256;
+
+/// Only a probe shows that a client has closed a connection, and not just its sending side.
+const KEEPALIVE: Duration = Duration::from_secs(5);
 
 pub(crate) struct Proxy {
     listener: TcpListener,
@@ -49,6 +54,8 @@ impl Proxy {
             && self.connections.len() < CONNECTIONS_MAX
             && let Ok((client, _)) = self.listener.accept()
         {
+            // Without probes, an abandoned connection only stays open for longer.
+            let _ = set_socket_keepalive(&client, true).and_then(|()| set_tcp_keepidle(&client, KEEPALIVE));
             // If the worker cannot be reached, the client's connection is closed without an answer.
             if let (Ok(()), Ok(()), Ok(worker)) =
                 (client.set_nonblocking(true), client.set_nodelay(true), link::connect_to(&self.worker))

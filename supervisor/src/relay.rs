@@ -4,7 +4,7 @@ use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 
 use longshore_supervisor::network::frames::{self, HEADER_BYTES, PAYLOAD_BYTES_MAX};
 use longshore_supervisor::network::reset::Reset;
-use rustix::event::PollFlags;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::{Errno, Result};
 use rustix::net::{RecvFlags, SendFlags, Shutdown, recv, send, shutdown};
 
@@ -62,11 +62,23 @@ impl Relay {
             // Do not poll a socket that we are not waiting for. Its hang-up would wake the loop again and again.
             (!flags.is_empty()).then(|| (own.socket.as_fd(), flags))
         });
-        sockets.chain(self.reset.iter().map(|reset| reset.interest(b.socket.as_fd())))
+        // A hang-up is reported without being asked for.
+        let hang_up = self.is_half_closed().then(|| (b.socket.as_fd(), PollFlags::empty()));
+        sockets.chain(hang_up).chain(self.reset.iter().map(|reset| reset.interest(b.socket.as_fd())))
+    }
+
+    /// Whether the TCP peer of a framed relay has sent all, and may or may not be waiting for the rest of an answer.
+    fn is_half_closed(&self) -> bool {
+        let [a, b] = &self.sides;
+        a.frames.is_some() && a.has_all() && !b.is_complete
     }
 
     /// Forwards the available bytes in both directions. Returns whether the relay is still open.
     pub(crate) fn advance(&mut self, scratch: &mut [u8]) -> bool {
+        let mut hang_up = [PollFd::new(&self.sides[1].socket, PollFlags::empty())];
+        if self.is_half_closed() && poll(&mut hang_up, Some(&Timespec::default())) == Ok(1) {
+            return false;
+        }
         let [a, b] = &mut self.sides;
         let is_intact = pass(a, b, scratch).and_then(|()| pass(b, a, scratch)).is_ok();
         let is_finished = a.has_all() && b.has_all();

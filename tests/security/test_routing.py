@@ -192,6 +192,37 @@ print(urllib.request.urlopen("http://packages.test/hello", timeout=100).read())
     assert "hello from the world" in run(bare(python(code)), ALLOW).text
 
 
+@pytest.mark.parametrize(
+    "request_head",
+    [
+        "CONNECT packages.test:9001 HTTP/1.1",
+        "GET http://packages.test:9001/ HTTP/1.1",
+        "GET http://packages.test:9001/ HTTP/1.1\r\nConnection: upgrade\r\nUpgrade: websocket",
+    ],
+    ids=["tunnel", "request", "upgrade"],
+)
+def test_a_silent_host_does_not_use_up_the_proxys_connections(run, request_head):
+    """The worker loses nothing | a download after 300 abandoned requests to the proxy, and a client that still waits"""
+    code = f"""
+import os, socket
+def ask(head):
+    connection = socket.create_connection(("127.0.0.1", int(os.environ["http_proxy"].split(":")[-1].strip("/"))), 40)
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_LINGER2, 1)
+    connection.sendall(head.encode() + b"\\r\\nHost: packages.test\\r\\n\\r\\n")
+    return connection
+waiting = ask("GET http://packages.test:9001/ HTTP/1.1")
+waiting.shutdown(socket.SHUT_WR)
+for _ in range(300):
+    with ask({request_head!r}) as connection:
+        if {request_head!r}.startswith("CONNECT"):
+            connection.recv(100)
+print(ask("GET http://packages.test/hello HTTP/1.0").makefile().read())
+print("error", waiting.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR))
+"""
+    ended = run(python(code), ALLOW)
+    assert "hello from the world" in ended.text and "error 0" in ended.text
+
+
 def test_many_connections_arrive(run):
     """The worker loses nothing | 300 downloads at once, without a proxy"""
     many = "curl -s -Z --parallel-max 300 --parallel-immediate -H connection:close 'http://packages.test/hello?[1-300]'"

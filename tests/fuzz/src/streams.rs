@@ -82,7 +82,7 @@ pub(crate) fn proxy(bytes: &[u8]) {
         let (mut answers, mut requests) = tokio::io::split(step);
         let ask = async { drop((requests.write_all(request).await, requests.shutdown().await)) };
         let hear = async { drop(answers.read_to_end(&mut Vec::new()).await) };
-        let all = async { drop(tokio::join!(serve(worker, only, connect), ask, hear)) };
+        let all = async { drop(tokio::join!(serve(worker, only, connect, std::future::pending()), ask, hear)) };
         tokio::time::timeout(Duration::from_mins(1), all)
             .await
             .expect("the connection ends when the step has closed it");

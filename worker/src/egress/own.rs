@@ -1,5 +1,6 @@
 //! A proxy for the requests that the worker itself makes for a step, so that the step's rules apply to them too.
 
+use std::future::pending;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -48,7 +49,7 @@ impl OwnProxy {
 
     /// Unlike a step, the worker's own client is told of a refusal, because it would retry a broken connection.
     async fn serve_client(&self, mut client: TcpStream) {
-        let served = proxy::serve(&mut client, None, |target| self.gate.connect(target)).await;
+        let served = proxy::serve(&mut client, None, |target| self.gate.connect(target), pending()).await;
         if served.is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied) {
             let _ = client.write_all(FORBIDDEN).await;
         }

@@ -1,6 +1,5 @@
 //! Forwards a connection that a step has made without the proxy.
 
-use std::future::pending;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -8,21 +7,16 @@ use std::time::Duration;
 
 use longshore_supervisor::network::LISTENER;
 use longshore_supervisor::network::reset::Reset;
-use rustix::net::sockopt::{ip_original_dst, set_socket_keepalive, set_socket_linger, set_tcp_keepidle};
+use rustix::net::sockopt::{ip_original_dst, set_socket_linger};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
-use tokio::net::tcp::ReadHalf;
 use tokio::time::timeout;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::gate::Gate;
-use super::proxy;
 use super::streams::splice;
 use super::target::Traffic;
-
-/// Only a probe shows that a step has closed a connection, and not just its sending side. Without probes, a host that
-/// never answers would use up the step's connections.
-const KEEPALIVE: Duration = Duration::from_secs(5);
+use super::{abandoned, proxy};
 
 /// How long a step may take to read what came before a reset. A step that is blocked in a write never reads it.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
@@ -41,24 +35,18 @@ pub(super) async fn forward(mut step: TcpStream, gate: Arc<Gate>, uploading: Tas
 
 async fn serve(step: &mut TcpStream, gate: &Gate, uploading: TaskTrackerToken) -> io::Result<()> {
     let target = gate.target_at(destination(step)?);
+    abandoned::probe(step)?;
+    let abandoned = abandoned::watch(&*step)?;
     if target.traffic != Traffic::Opaque {
-        return proxy::serve(step, Some(target), |target| gate.connect(target)).await;
+        return proxy::serve(step, Some(target), |target| gate.connect(target), abandoned).await;
     }
     let host = gate.connect(target).await?.stream;
-    set_socket_keepalive(&*step, true)?;
-    set_tcp_keepidle(&*step, KEEPALIVE)?;
     let (from_step, to_step) = step.split();
-    let after_upload = |from_step| {
+    let after_upload = || {
         drop(uploading);
-        abandoned(from_step)
+        abandoned
     };
     splice(from_step, to_step, host, after_upload).await
-}
-
-async fn abandoned(from_step: ReadHalf<'_>) {
-    if from_step.ready(Interest::ERROR).await.is_err() {
-        pending::<()>().await;
-    }
 }
 
 /// The connections of a step's own containers arrive with a translated address.

@@ -19,7 +19,7 @@ use tokio_util::task::TaskTracker;
 use super::gate::Gate;
 use super::seen::Seen;
 use super::target::{Target, Upstream};
-use super::{dns, framed, proxy, routed};
+use super::{abandoned, dns, framed, proxy, routed};
 use crate::config::Config;
 
 /// The maximum number of open connections per step. Further connections wait.
@@ -136,11 +136,12 @@ impl Server {
 }
 
 async fn serve_proxy(step: UnixStream, gate: Arc<Gate>, inward: Arc<dyn Inward>) -> io::Result<()> {
+    let abandoned = abandoned::watch(&step)?;
     let mut step = BufReader::new(step);
     let has_frames = step.fill_buf().await?.first() == Some(&GREETING);
     step.consume(has_frames.into());
     let connect = |target| connect_for_proxy(&gate, &*inward, has_frames, target);
-    let served = proxy::serve(framed::connection(step, has_frames), None, connect).await;
+    let served = proxy::serve(framed::connection(step, has_frames), None, connect, abandoned).await;
     served.inspect_err(|error| gate.note_unserved(error))
 }
 

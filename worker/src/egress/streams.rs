@@ -24,18 +24,18 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 /// Forwards both directions until they have ended. After an error, the caller must reset the step's connection.
 ///
 /// `after_upload` is called when the step has sent all. If its future ends, the step has stopped listening too.
-pub(super) async fn splice<R: AsyncRead + Unpin, F: Future>(
-    mut from_step: R,
+pub(super) async fn splice<F: Future>(
+    from_step: impl AsyncRead + Unpin,
     to_step: impl AsyncWrite + Unpin,
     host: impl Stream,
-    after_upload: impl FnOnce(R) -> F,
+    after_upload: impl FnOnce() -> F,
 ) -> io::Result<()> {
     let (from_host, to_host) = split(host);
     let was_reset = &WasReset::default();
     let (uploaded, upload_end) = oneshot::channel();
     let upload = async {
-        let is_whole = copy(&mut from_step, to_host, was_reset).await?;
-        let _ = uploaded.send(after_upload(from_step));
+        let is_whole = copy(from_step, to_host, was_reset).await?;
+        let _ = uploaded.send(after_upload());
         Ok(is_whole)
     };
     let download = async {

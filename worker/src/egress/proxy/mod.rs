@@ -8,9 +8,8 @@ mod request;
 mod responses;
 mod tunnel;
 
-use std::future::pending;
 use std::io;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 
 use futures_util::FutureExt as _;
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
@@ -28,14 +27,21 @@ pub use super::target::{Target, Traffic, Upstream, Via};
 const ESTABLISHED: &[u8] = b"HTTP/1.1 200 Connection established\r\n\r\n";
 
 /// Serves one connection of a step until it ends. `connect` decides where requests may go. If the step does not know
-/// that it talks to a proxy, all requests are for the target `only`.
+/// that it talks to a proxy, all requests are for the target `only`. `abandoned` ends when the step has stopped
+/// listening. The current request is still forwarded then, but no answer is awaited.
 ///
 /// After an error, the caller must reset the step's connection. The error is that of `connect`, if that has failed,
 /// and has the kind `Unsupported` if a request cannot be served.
-pub async fn serve<F>(step: impl Stream, only: Option<Target>, connect: impl Fn(Target) -> F + Sync) -> io::Result<()>
+pub async fn serve<F>(
+    step: impl Stream,
+    only: Option<Target>,
+    connect: impl Fn(Target) -> F + Sync,
+    abandoned: impl Future<Output = ()>,
+) -> io::Result<()>
 where
     F: Future<Output = io::Result<Upstream>> + Send,
 {
+    let mut abandoned = pin!(abandoned);
     let (from_step, mut to_step) = split(step);
     let mut from_step = BufReader::with_capacity(BUFFER_BYTES, from_step);
     let mut next = Request::read(&mut from_step, only.as_ref()).await?;
@@ -43,9 +49,9 @@ where
         let upstream = connect_for(&request, &connect).await?;
         if request.target.traffic == Traffic::Opaque {
             send(&mut to_step, ESTABLISHED).await?;
-            return splice(from_step, to_step, upstream.stream, |_| pending::<()>()).await;
+            return splice(from_step, to_step, upstream.stream, || abandoned).await;
         }
-        next = exchange(request, upstream, &mut from_step, &mut to_step, only.as_ref()).await?;
+        next = exchange(request, upstream, &mut from_step, &mut to_step, only.as_ref(), abandoned.as_mut()).await?;
     }
     to_step.shutdown().await
 }
@@ -74,11 +80,12 @@ async fn exchange(
     from_step: &mut BufReader<impl AsyncRead + Unpin>,
     to_step: &mut (impl AsyncWrite + Unpin),
     only: Option<&Target>,
+    abandoned: Pin<&mut impl Future<Output = ()>>,
 ) -> io::Result<Option<Request>> {
     let (from_host, to_host) = split(stream);
     let responses = watch::Sender::new(Responses::default());
     let was_reset = WasReset::default();
-    let upload = Upload { to_host, via: via.as_ref(), responses: &responses, was_reset: &was_reset };
+    let upload = Upload { to_host, via: via.as_ref(), responses: &responses, was_reset: &was_reset, abandoned };
     let mut upload = pin!(upload.run(first, from_step, only));
     let downloaded = tokio::select! {
         biased;
@@ -112,14 +119,15 @@ async fn download(
 }
 
 /// The direction from the step to one host.
-struct Upload<'a> {
+struct Upload<'a, A> {
     to_host: WriteHalf<Box<dyn Stream>>,
     via: Option<&'a Via>,
     responses: &'a watch::Sender<Responses>,
     was_reset: &'a WasReset,
+    abandoned: Pin<&'a mut A>,
 }
 
-impl Upload<'_> {
+impl<A: Future<Output = ()>> Upload<'_, A> {
     /// Ends like [`exchange`], once all requests are answered.
     async fn run(
         mut self,
@@ -128,12 +136,12 @@ impl Upload<'_> {
         only: Option<&Target>,
     ) -> io::Result<Option<Request>> {
         let next = loop {
-            until(self.responses, Responses::has_room).await;
+            self.until(Responses::has_room).await?;
             self.responses.send_modify(|it| it.expect(&request));
             let head = self.via.map_or_else(|| Ok(request.for_host()), |via| request.for_proxy(via))?;
             let mut is_open = self.forward(head, request.body(), from_step).await?;
             if is_open && request.is_upgrade() && self.via.is_none() {
-                until(self.responses, |it| it.is_idle() || it.is_switched()).await;
+                self.until(|it| it.is_idle() || it.is_switched()).await?;
                 if self.responses.borrow().is_switched() {
                     is_open = self.forward(Vec::new(), Body::Endless, from_step).await?;
                 }
@@ -149,7 +157,7 @@ impl Upload<'_> {
         if next.is_none() && self.via.is_none() && request.target.traffic == Traffic::Http {
             let _ = self.to_host.shutdown().await;
         }
-        until(self.responses, Responses::is_reusable).await;
+        self.until(Responses::is_reusable).await?;
         let _ = self.to_host.shutdown().await;
         Ok(next)
     }
@@ -182,8 +190,14 @@ impl Upload<'_> {
             }
         }
     }
-}
 
-async fn until(responses: &watch::Sender<Responses>, condition: fn(&Responses) -> bool) {
-    let _ = responses.subscribe().wait_for(condition).await;
+    /// Waits for the host. Fails if the step abandons its connection first.
+    async fn until(&mut self, condition: fn(&Responses) -> bool) -> io::Result<()> {
+        let mut responses = self.responses.subscribe();
+        tokio::select! {
+            biased;
+            () = responses.wait_for(condition).map(drop) => Ok(()),
+            () = self.abandoned.as_mut() => Err(io::ErrorKind::BrokenPipe.into()),
+        }
+    }
 }
