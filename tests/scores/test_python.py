@@ -19,7 +19,6 @@ import httpx
 import pytest
 from harness import ADMIN, BUSYBOX, TIMEOUT_S, until
 from longshore.runs import sources
-from make_image import shell
 
 import longshore
 from longshore import coordinator
@@ -234,16 +233,8 @@ def test_ignored_files_stay_on_this_machine(up):
     up.ok("batch", "rows.jsonl", "--image", BUSYBOX, "--source", "tree:/tree", "--", "sh", "-c", script)
     expected = longshore.get_run(up.json("show", "last")[0]["run"]).log(1)
     assert longshore.batch(THREE[:1], script, image=BUSYBOX, source={tree: "/tree"}).log(1) == expected
-    sent = {f"./{path.relative_to(tree)}" for path in sources.walk(tree) if path.name != ".longshoreignore"}
+    sent = {f"./{path.relative_to(tree)}" for path in sources.Walk().below(tree) if path.name != ".longshoreignore"}
     assert sent == set(expected.splitlines()[:-2])
-
-
-def test_tracked_files_that_an_ignore_file_of_init_hides_are_named(up):
-    rules = sources.INIT_HEADER.decode() + "\nlib/\n"
-    tree = up.write("tree", {".longshoreignore": rules, "test/lib/tracked": "", "lib/built": ""})
-    shell("git init --quiet; git add test", tree)
-    with pytest.warns(UserWarning, match="hides files that Git tracks: test/lib/tracked; "):
-        longshore.batch(THREE[:1], "true", image=BUSYBOX, source={tree: "/tree"})
 
 
 def test_a_step_of_a_pipeline_is_chosen_by_its_name(up):

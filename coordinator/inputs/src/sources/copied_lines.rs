@@ -64,6 +64,7 @@ struct History {
 
 /// What one commit did to a file.
 struct Change {
+    /// Without the lines that the commit also removed, as it does if an editor has changed their endings.
     added: HashSet<String>,
     /// Whether the commit is the oldest of a shallow clone, which seems to add every line.
     is_cut_off: bool,
@@ -83,7 +84,7 @@ impl<'d> InitFile<'d> {
             Origin::Checkout(_) => Tracked::All,
             Origin::Upload => Tracked::Unknown,
         });
-        if path.strip_prefix(&self.dir).is_ok_and(|name| name.iter().any(|part| part == ".git")) {
+        if work_tree::is_of_git(path, &self.dir) {
             return Some(false);
         }
         match tracked {
@@ -112,13 +113,20 @@ impl<'d> InitFile<'d> {
     fn read_history(&self) -> History {
         let first = match self.changes(IGNORE_FILE).into_iter().find(|change| change.added.contains(HEADER)) {
             Some(change) => (!change.is_cut_off).then_some(change.added),
-            // Only on the user's own machine can the file be newer than every commit.
-            None => matches!(self.base.origin, Origin::Own).then(|| lines_of(&self.text)),
+            None => self.is_uncommitted().then(|| lines_of(&self.text)),
         };
         let gitignore = self.base.read_patterns(&self.dir.join(".gitignore")).unwrap_or_default();
         let mut of_gitignore = lines_of(&decode_lines(gitignore).unwrap_or_default());
         of_gitignore.extend(self.changes(".gitignore").into_iter().flat_map(|change| change.added));
         History { first, of_gitignore }
+    }
+
+    /// Whether the header is newer than every commit. The log alone cannot tell, because it has no lines of a file that
+    /// Git takes for binary, such as one in UTF-16.
+    fn is_uncommitted(&self) -> bool {
+        let has_header = |bytes| decode_lines(bytes).ok().is_none_or(|text| lines_of(&text).contains(HEADER));
+        let is_own = matches!(self.base.origin, Origin::Own);
+        is_own && !work_tree::committed(&self.dir, IGNORE_FILE).is_some_and(has_header)
     }
 
     /// The changes to a file of the directory, newest first.
@@ -132,15 +140,19 @@ impl<'d> InitFile<'d> {
             Origin::Checkout(None) | Origin::Upload => None,
         };
         let change = |commit: &str| Change {
-            added: commit.lines().filter_map(|line| line.strip_prefix('+')).map(|it| trimmed(it).to_owned()).collect(),
+            added: &changed_lines(commit, '+') - &changed_lines(commit, '-'),
             is_cut_off: commit.starts_with("grafted"),
         };
         String::from_utf8_lossy(&log.unwrap_or_default()).split('\0').map(change).collect()
     }
 }
 
+fn changed_lines(commit: &str, sign: char) -> HashSet<String> {
+    commit.lines().filter_map(|line| line.strip_prefix(sign)).flat_map(lines_of).collect()
+}
+
 fn lines_of(text: &str) -> HashSet<String> {
-    text.lines().map(|line| trimmed(line).to_owned()).collect()
+    text.split(['\n', '\r']).map(|line| trimmed(line).to_owned()).collect()
 }
 
 /// Removes what an editor may have added to a line: a byte order mark, a carriage return, or spaces at the end.

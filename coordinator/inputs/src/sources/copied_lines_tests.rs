@@ -85,3 +85,19 @@ fn the_copy_is_recognised_before_its_commit_and_as_windows_saves_it() {
         assert_eq!(packed(&project), (set("test/lib/b"), String::new()), "{step}");
     }
 }
+
+#[test]
+fn another_encoding_or_line_ending_does_not_turn_a_persons_line_into_a_copied_one() {
+    for filter in ["sed 's/$/\\r/'", "sed 's/$/ /'", "tr '\\n' '\\r'", "iconv -t UTF-16"] {
+        let save = format!("{filter} <.longshoreignore >new; mv new .longshoreignore; commit");
+        let project = narrowed();
+        project.shell(&format!("put key; commit; echo key | tee -a .gitignore >>.longshoreignore; commit; {save}"));
+        assert_eq!(packed(&project).0, set("test/lib/b"), "{filter}");
+
+        let project = Project::after(&format!(
+            "git init -q; echo '{HEADER}' | {filter} >.longshoreignore; put key; commit
+             echo key >.gitignore; printf '%s\nkey\n' '{HEADER}' >.longshoreignore; {save}"
+        ));
+        assert_eq!(packed(&project).0, set(""), "{filter} from the start");
+    }
+}

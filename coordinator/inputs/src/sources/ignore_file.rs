@@ -14,6 +14,7 @@ use ignore::gitignore::{Gitignore, GitignoreBuilder};
 use longshore_protocol::encoding::{SAVE_AS_UTF8, decode_lines};
 use walkdir::{DirEntry, WalkDir};
 
+use super::brackets;
 use super::copied_lines::{Author, Doubtful, InitFile};
 use super::directory::{Directory, IGNORE_FILE};
 
@@ -100,7 +101,7 @@ fn hiding<'a, 'd>(
 ) -> Option<(&'a IgnoreFile<'d>, &'a str)> {
     for (_, file) in files.iter().rev() {
         match rules_of(file).matched(entry.path(), entry.file_type().is_dir()) {
-            Match::Ignore(glob) => return Some((file, glob.original())),
+            Match::Ignore(glob) => return Some((file, glob.from().and_then(Path::to_str).unwrap_or_default())),
             Match::Whitelist(_) => return None,
             Match::None => {}
         }
@@ -150,7 +151,8 @@ fn parse(dir: &Path, text: &str) -> Result<Gitignore, String> {
         if has_windows_separator(line) {
             return Err(wrong("separate directories with `/`, not with `\\`"));
         }
-        rules.add_line(None, line).map_err(|error| match error {
+        // The origin of a rule is its line as it was written.
+        rules.add_line(Some(line.into()), &brackets::rewritten(line)).map_err(|error| match error {
             ignore::Error::Glob { err, .. } => wrong(&err),
             error => wrong(&error.to_string()),
         })?;

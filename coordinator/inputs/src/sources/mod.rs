@@ -5,12 +5,13 @@
 //! with the changes is packed and stored.
 //!
 //! A [`selection`] limits a source to the files that Git lists in the [`work_tree`]. [`ignore_file`] excludes files,
-//! except for tracked files that only its [`copied_lines`] match, and [`docker_ignore`] excludes more from a build
-//! context. [`content`], [`git`] and [`cache_files`] compute the hashes for cache keys; [`builds`] links images that
-//! are built from each other.
+//! with [`brackets`] as in Git, except for tracked files that only its [`copied_lines`] match. [`docker_ignore`]
+//! excludes more from a build context. [`content`], [`git`] and [`cache_files`] compute the hashes for cache keys;
+//! [`builds`] links images that are built from each other.
 //! [`row_files`] reads the data files of `for_each`.
 
 mod archive;
+mod brackets;
 mod builds;
 mod cache_files;
 mod content;

@@ -99,6 +99,16 @@ pub(super) fn log(options: &[&str], file: &Path) -> Option<Vec<u8>> {
     output(git(file.parent()?).arg("log").args(options).args(["HEAD", "--"]).arg(file.file_name()?)).ok()
 }
 
+/// The content that a file in `dir` has in the last commit.
+pub(super) fn committed(dir: &Path, name: &str) -> Option<Vec<u8>> {
+    output(git(dir).args(["cat-file", "blob", &format!("HEAD:./{name}")])).ok()
+}
+
+/// Whether a path below `dir` is a `.git`, or inside one.
+pub(super) fn is_of_git(path: &Path, dir: &Path) -> bool {
+    path.strip_prefix(dir).is_ok_and(|name| name.iter().any(|part| part == ".git"))
+}
+
 fn is_in_repository(dir: &Path) -> bool {
     dir.ancestors().any(|above| above.join(".git").exists())
 }

@@ -17,13 +17,12 @@ import httpx
 
 from ..coordinator import TIMEOUT, Endpoint
 from ..errors import FleetError, RefusedError
-from ..uploads import add_entries
 from .pipeline import ROWS_FILE, ROWS_STEP, PipelineText, Settings
 from .progress import CANCELLED, Display, open_display
 from .rows import frame_fields, is_frame, write_rows
 from .run import Run
 from .session import BRIEF_OUTAGE_S, connect
-from .sources import walk, warn_of_tracked_files
+from .sources import add_source
 
 # The coordinator checks every row before it answers, and plans only two files at a time.
 SUBMIT_TIMEOUT = httpx.Timeout(3600, connect=TIMEOUT.connect)
@@ -148,9 +147,7 @@ def _upload(endpoint: Endpoint, rows: object, directories: dict[str, tuple[Path,
             lines.seek(0)
             tar.addfile(header, lines)
             for name, (directory, _) in directories.items():
-                entries = {f"{name}/{path.relative_to(directory).as_posix()}": path for path in walk(directory)}
-                warn_of_tracked_files(set(entries.values()))
-                add_entries(tar, {name: directory} | entries)
+                add_source(tar, name, directory)
         display.status("uploading")
         with connect(endpoint) as session:
             return session.upload(archive)
