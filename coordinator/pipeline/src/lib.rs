@@ -44,6 +44,7 @@ mod model;
 mod non_finite;
 mod normalize;
 mod operators;
+mod paths;
 mod policy;
 mod reader;
 mod resolve;
@@ -81,6 +82,7 @@ pub use model::{
 };
 pub use non_finite::NonFinite;
 pub use normalize::{find_name, normalized};
+pub use paths::is_within;
 pub use policy::{StepBreach, breaches, locate, parse_policy};
 pub use retry::{Retry, RetryOn};
 pub use row_limits::Limit;

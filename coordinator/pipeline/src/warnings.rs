@@ -1,7 +1,6 @@
 //! Warnings about settings that are valid, but will probably not do what the file's author expects.
 
 use std::collections::{HashMap, HashSet};
-use std::path::{Component, Path};
 
 use indexmap::IndexSet;
 use longshore_protocol::StepName;
@@ -13,6 +12,7 @@ use super::file::keys::RawPipeline;
 use super::limits::{is_script_flag, is_shell};
 use super::members::heads_of;
 use super::model::{Parent, Pipeline, PlannedStep, SnapshotRule, SourceDir};
+use super::paths::is_within;
 use super::row_value::uses_row;
 use super::rows::RowSource;
 
@@ -97,13 +97,6 @@ fn sources_in_cache(step: &PlannedStep) -> Option<String> {
         "its sources go into the cache {}, which keeps the files that you delete; give them another `target`",
         cache.path
     ))
-}
-
-fn is_within(path: &str, dir: &str) -> bool {
-    let names = |path| Path::new(path).components().filter(|part| *part != Component::CurDir).collect::<Vec<_>>();
-    let path = names(path);
-    let dir = names(dir);
-    path.starts_with(&dir) && !path[dir.len()..].contains(&Component::ParentDir)
 }
 
 /// Warns about an environment variable that the step's shell would drop. Debian's and Alpine's `sh` remove variables

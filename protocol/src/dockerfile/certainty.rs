@@ -7,8 +7,8 @@ use super::Dockerfile;
 use super::dialects::{Expansion, Grammar};
 use super::images::{Reading, frontend};
 use super::instructions::{Instruction, split};
-use super::platform::PlatformBase;
-use super::variables::{Args, on_platform};
+use super::platform::{PlatformBase, on_platform};
+use super::variables::Args;
 
 /// The size of the largest Dockerfile that is checked, because the check reads a Dockerfile many times.
 const CHECKED_BYTES_MAX: usize = 256 << 10;

@@ -5,23 +5,11 @@ use std::str::Chars;
 
 use super::dialects::Expansion;
 use super::patterns::Pattern;
+use super::value::{Problem, VALUE_BYTES_MAX};
 use super::variables::Variables;
-
-/// The maximum size of a value, which is longer than any image name. Without a limit, each line of a Dockerfile could
-/// double a value.
-pub(super) const VALUE_BYTES_MAX: usize = 512;
 
 /// The maximum nesting depth of defaults, as in `${A:-${B:-c}}`.
 const DEPTH_MAX: u32 = 8;
-
-/// Why a word has no value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Problem {
-    /// `BuildKit` reports an error.
-    Rejected,
-    /// `BuildKit` may have a value: the word has a form that this module does not know, or it exceeds a limit.
-    Unknown,
-}
 
 pub(super) fn expand(word: &str, escape: char, variables: &Variables) -> Result<String, Problem> {
     Lexer { rest: word.chars().peekable(), escape, variables, depth: 0 }.until(None, Escapes::Remove)

@@ -3,11 +3,13 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use super::declarations::declare;
 use super::dialects::Expansion;
-use super::expand::{Problem, expand};
+use super::expand::expand;
 use super::instructions::{Edit, Instruction, directives};
-use super::platform::PlatformBase;
-use super::variables::{Args, Variables, on_platform};
+use super::platform::{PlatformBase, on_platform};
+use super::value::Problem;
+use super::variables::{Args, Variables};
 use super::words::{self, Mount};
 
 /// The maximum number of images that are collected from a Dockerfile. It is more than a pipeline is allowed to have.
@@ -87,7 +89,7 @@ impl<'a> Reading<'a> {
         // Only the `ARG`s before the first stage apply to a `FROM`.
         let mut variables = Variables::predefined(args, architecture, rules);
         for global in instructions.iter().take_while(|it| !is_from(it)).filter(|it| it.name == "ARG") {
-            variables.declare(global, args);
+            declare(&mut variables, global, args);
         }
         // A `FROM` sees the stages before it, and other instructions see all stages.
         let all_stages: BTreeSet<_> = instructions.iter().filter(is_from).filter_map(stage_name).collect();

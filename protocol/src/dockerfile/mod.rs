@@ -2,10 +2,11 @@
 //! part of cache keys, and are pulled with the worker's registry credentials.
 //!
 //! 1. `instructions` and `words` split the text;
-//! 2. `expand` expands a word, with its `patterns` and the `variables`;
+//! 2. `expand` gives a word its `value`, with its `patterns` and the `variables` that `declarations` have set;
 //! 3. `images` finds the images, and `certainty` checks that `BuildKit` uses no others, in any of its `dialects`.
 
 mod certainty;
+mod declarations;
 mod dialects;
 mod expand;
 mod images;
@@ -14,6 +15,7 @@ mod patterns;
 mod platform;
 #[cfg(test)]
 mod tests;
+mod value;
 mod variables;
 mod words;
 
@@ -21,13 +23,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Seek};
 use std::path::{Component, Path};
 
+use self::declarations::declare;
 use self::dialects::{Expansion, Grammar};
 use self::expand::expand;
 use self::images::{Reading, frontend, sources_of};
 use self::instructions::{Edit, Instruction, range_of, split};
-pub use self::platform::PlatformBase;
+pub use self::platform::{PlatformBase, on_this_platform, this_architecture};
 use self::variables::{Args, Variables};
-pub use self::variables::{on_this_platform, this_architecture};
 use self::words::Mount;
 use crate::encoding::decode_lines;
 
@@ -131,8 +133,8 @@ impl Dockerfile {
             let moved = |path: &str| moved(path, instruction.escape, &variables, dir);
             let has_flag = |prefix| instruction.flags_with(prefix).next().is_some();
             match &*instruction.name {
-                "ARG" => variables.declare(&instruction, args),
-                "ENV" => variables.declare(&instruction, &Args::new()),
+                "ARG" => declare(&mut variables, &instruction, args),
+                "ENV" => declare(&mut variables, &instruction, &Args::new()),
                 "COPY" | "ADD" if !has_flag("--from=") && instruction.flags.iter().all(|it| it.text != "--parents") => {
                     for source in instruction.sources() {
                         let range = instruction.range_of(source);

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use super::expand::Problem;
+use super::value::Problem;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Token {

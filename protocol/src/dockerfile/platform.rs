@@ -1,8 +1,11 @@
-//! Names the base image of a `FROM --platform=…`, which can differ from the image that a plain pull of the tag gives.
+//! The images that depend on a platform: a name with platform variables, and the base image of a `FROM --platform=…`,
+//! which can differ from the image that a plain pull of the tag gives.
 
 use std::fmt;
 
-use super::variables::this_architecture;
+use super::dialects::Expansion;
+use super::expand::expand;
+use super::variables::{Args, Variables};
 
 /// A base image for one CPU architecture. Among a build's base images it is written as `debian:12#arm64`, which is not
 /// a valid image reference.
@@ -62,4 +65,27 @@ impl fmt::Display for PlatformBase<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}#{}", self.image, self.architecture)
     }
+}
+
+/// Fills in the platform variables in an image name, using this host's platform.
+pub fn on_this_platform(image: &str) -> String {
+    on_platform(image, this_architecture())
+}
+
+/// Docker's name for this host's CPU architecture.
+pub fn this_architecture() -> &'static str {
+    match std::env::consts::ARCH {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        "powerpc64" => "ppc64le",
+        other => other,
+    }
+}
+
+pub(super) fn on_platform(image: &str, architecture: &str) -> String {
+    if !image.contains('$') {
+        return image.to_owned();
+    }
+    let variables = Variables::predefined(&Args::new(), Some(architecture), Expansion::Newest);
+    expand(image, '\\', &variables).unwrap_or_else(|_| image.to_owned())
 }

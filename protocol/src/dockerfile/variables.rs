@@ -5,9 +5,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use super::dialects::Expansion;
-use super::expand::{Problem, VALUE_BYTES_MAX, expand};
-use super::instructions::Instruction;
-use super::words::{self, Quoting};
+use super::value::Problem;
 
 /// The platform variables that `BuildKit` predefines. Build arguments can override them.
 const PLATFORM: [&str; 8] = [
@@ -78,51 +76,10 @@ impl Variables {
         value.strip_prefix("${")?.strip_suffix('}').filter(|name| self.is_platform_open && PLATFORM.contains(name))
     }
 
-    /// Applies `ARG NAME=default` or `ENV NAME=value`.
-    pub(super) fn declare(&mut self, instruction: &Instruction, args: &Args) {
-        for word in words::quoted(instruction.arguments(), instruction.escape, Quoting::Shell) {
-            let (name, default) = word.split_once('=').map_or((word, None), |(name, default)| (name, Some(default)));
-            let value = match (args.get(name), default) {
-                (Some(given), _) => {
-                    Some(given).filter(|it| it.len() <= VALUE_BYTES_MAX).cloned().ok_or(Problem::Unknown)
-                }
-                _ if is_proxy(name) => Err(Problem::Unknown),
-                (None, Some(default)) => expand(default, instruction.escape, self),
-                (None, None) if self.rules == Expansion::Newest => continue,
-                (None, None) => Ok(String::new()),
-            };
-            let value = if value == Err(Problem::Rejected) { Some(String::new()) } else { value.ok() };
-            if self.values.len() < VARIABLES_MAX {
-                self.values.insert(name.to_owned(), value);
-            }
+    /// Gives a variable a value, which is `None` if it is unknown.
+    pub(super) fn set(&mut self, name: &str, value: Option<String>) {
+        if self.values.len() < VARIABLES_MAX {
+            self.values.insert(name.to_owned(), value);
         }
     }
-}
-
-/// Whether a worker may pass this variable to each build, from Docker's proxy settings.
-fn is_proxy(name: &str) -> bool {
-    matches!(name.to_ascii_uppercase().strip_suffix("_PROXY"), Some("HTTP" | "HTTPS" | "FTP" | "NO" | "ALL"))
-}
-
-/// Fills in the platform variables in an image name, using this host's platform.
-pub fn on_this_platform(image: &str) -> String {
-    on_platform(image, this_architecture())
-}
-
-/// Docker's name for this host's CPU architecture.
-pub fn this_architecture() -> &'static str {
-    match std::env::consts::ARCH {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        "powerpc64" => "ppc64le",
-        other => other,
-    }
-}
-
-pub(super) fn on_platform(image: &str, architecture: &str) -> String {
-    if !image.contains('$') {
-        return image.to_owned();
-    }
-    let variables = Variables::predefined(&Args::new(), Some(architecture), Expansion::Newest);
-    expand(image, '\\', &variables).unwrap_or_else(|_| image.to_owned())
 }

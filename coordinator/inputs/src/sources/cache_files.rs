@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::{io, slice};
 
 use globset::{GlobBuilder, GlobSet};
-use longshore_pipeline::Pipeline;
+use longshore_pipeline::{Pipeline, is_within};
 use longshore_protocol::{BlobHash, StepName};
 use walkdir::WalkDir;
 
@@ -30,15 +30,15 @@ pub(super) fn hash_all(
     for step in &mut pipeline.steps {
         let Some(cache) = step.cache.as_mut().filter(|cache| !cache.files.is_empty()) else { continue };
         let sources = step.sources.iter().map(|source| selections.of(base, source));
-        let sources = sources.collect::<Result<Vec<_>, _>>()?;
+        let sources = affecting_matches(&sources.collect::<Result<Vec<_>, _>>()?);
+        let keys: Vec<_> = sources.iter().map(Selection::key).collect();
         let mut hasher = blake3::Hasher::new();
         for pattern in &cache.files {
             let failed = |reason| SourceError::CacheFiles { step: step.name.clone(), pattern: pattern.clone(), reason };
-            let of_matches =
-                match known.entry((pattern.clone(), sources.iter().map(Selection::key).collect::<Vec<_>>())) {
-                    Entry::Occupied(known) => known.into_mut(),
-                    Entry::Vacant(new) => new.insert(hash_matches(pattern, base, &sources).map_err(failed)?),
-                };
+            let of_matches = match known.entry((pattern.clone(), keys.clone())) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => new.insert(hash_matches(pattern, base, &sources).map_err(failed)?),
+            };
             // With `only_files`, a mistyped pattern cannot give a wrong hit, because the step then lacks the file too.
             if !(cache.only_files && step.sources.iter().any(|source| is_within(pattern, &source.path))) {
                 check_matched(pattern, of_matches).map_err(failed)?;
@@ -52,6 +52,13 @@ pub(super) fn hash_all(
         }
     }
     Ok(())
+}
+
+/// The sources with `files: git`, which can leave a file out, and those that overlap one, which can supply that file.
+fn affecting_matches(sources: &[Selection]) -> Vec<Selection> {
+    let overlap = |a: &Selection, b: &Selection| a.dir.starts_with(&b.dir) || b.dir.starts_with(&a.dir);
+    let affects = |source: &&Selection| sources.iter().any(|other| other.is_by_git() && overlap(source, other));
+    sources.iter().filter(affects).cloned().collect()
 }
 
 /// Hashes the files that match a pattern, including all files in matching directories. A pattern without matches is an
@@ -76,13 +83,6 @@ fn check_matched(pattern: &str, of_matches: &blake3::Hasher) -> Result<(), Strin
         }
         _ => Ok(()),
     }
-}
-
-/// Whether a pattern can match only paths below the directory `dir`, judging by how both are written.
-fn is_within(pattern: &str, dir: &str) -> bool {
-    let rest = Path::new(".").join(pattern);
-    let rest = rest.strip_prefix(Path::new(".").join(dir));
-    rest.is_ok_and(|rest| rest.iter().all(|part| part != ".."))
 }
 
 /// Returns the canonical paths of the files that a step's patterns match. If a file matches through a symbolic link,

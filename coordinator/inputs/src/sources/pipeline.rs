@@ -14,7 +14,7 @@ use super::directory::{Directory, PARSED_BYTE_COST};
 use super::error::{SourceError, in_scratch};
 use super::index::Indexes;
 use super::pack::{self, Packed};
-use super::selection::{Selections, real_directory};
+use super::selection::{SelectionKey, Selections, real_directory};
 use super::tar_file::TAR_HEADER_BYTES;
 use super::tree::{Options, Tree};
 use super::{builds, cache_files, content, row_files};
@@ -40,8 +40,7 @@ pub struct Sources {
 /// Equal for the sources that share one packed directory.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct TreeKey {
-    dir: PathBuf,
-    is_by_git: bool,
+    selection: SelectionKey,
     /// The patterns of `cache.only_files`.
     only: Option<Vec<String>>,
 }
@@ -117,7 +116,7 @@ impl Sources {
             for index in 0..step.sources.len() {
                 let selection = self.selections.of(base, &step.sources[index])?;
                 let only = step.only_files().map(<[String]>::to_vec);
-                let key = TreeKey { dir: selection.dir.clone(), is_by_git: selection.is_by_git(), only };
+                let key = TreeKey { selection: selection.key(), only };
                 let tree = match self.trees.entry(key) {
                     Entry::Occupied(known) => known.into_mut(),
                     Entry::Vacant(new) => {
@@ -156,7 +155,7 @@ impl Sources {
 
     /// Iterates over the source directories and build contexts, each with its packed tar.
     pub fn iter(&self) -> impl Iterator<Item = (&Path, &Packed)> {
-        let trees = self.trees.iter().map(|(key, tree)| (key.dir.as_path(), &tree.packed));
+        let trees = self.trees.iter().map(|(key, tree)| (key.selection.dir.as_path(), &tree.packed));
         trees.chain(self.contexts.iter().map(|((path, _), (packed, _))| (path.as_path(), packed)))
     }
 

@@ -9,7 +9,7 @@ use longshore_pipeline::{SourceDir, SourceFiles};
 
 use super::directory::Directory;
 use super::error::SourceError;
-use super::work_tree::GitFiles;
+use super::work_tree::{GitFiles, is_of_git};
 
 /// A source directory, and which of its files are wanted.
 #[derive(Clone, Debug)]
@@ -18,6 +18,13 @@ pub(super) struct Selection {
     pub(super) dir: PathBuf,
     /// The files that Git counts as the project's. `None` if all files are wanted.
     listed: Option<Arc<GitFiles>>,
+}
+
+/// Equal for two selections with the same files.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct SelectionKey {
+    pub(super) dir: PathBuf,
+    is_by_git: bool,
 }
 
 /// Remembers Git's list for each directory, so that all steps of a run and their cache keys use the same list.
@@ -63,8 +70,7 @@ fn list(base: &Directory, dir: &Path) -> Result<GitFiles, String> {
 impl Selection {
     /// Whether the entry at a canonical path below the directory is wanted. Git's own files always are.
     pub(super) fn has(&self, path: &Path) -> bool {
-        let is_of_git = || path.strip_prefix(&self.dir).is_ok_and(|name| name.iter().any(|part| part == ".git"));
-        self.listed.as_ref().is_none_or(|listed| listed.has(path) || path == self.dir || is_of_git())
+        self.listed.as_ref().is_none_or(|listed| listed.has(path) || path == self.dir || is_of_git(path, &self.dir))
     }
 
     /// Whether Git decides which files are wanted.
@@ -72,9 +78,8 @@ impl Selection {
         self.listed.is_some()
     }
 
-    /// Equal for two selections with the same files.
-    pub(super) fn key(&self) -> (PathBuf, bool) {
-        (self.dir.clone(), self.is_by_git())
+    pub(super) fn key(&self) -> SelectionKey {
+        SelectionKey { dir: self.dir.clone(), is_by_git: self.is_by_git() }
     }
 }
 

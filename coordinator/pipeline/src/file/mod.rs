@@ -1,13 +1,15 @@
 //! Parses the text of a pipeline file into its keys and values.
 //!
 //! 1. [`include`] and [`extends`] merge definitions from several places and files ([`texts`]) into one tree;
-//! 2. [`shape`] checks the tree against the schema: [`unknown`] keys, missing keys, values of the [`wrong_kind`];
+//! 2. [`shape`] reports the tree's [`mismatches`] with the schema: [`unknown`] keys, missing keys, values of the
+//!    [`wrong_kind`];
 //! 3. [`keys`] and [`nested_keys`] have a type for each value. They define the schema, so it cannot differ from what is
 //!    read.
 
 mod extends;
 mod include;
 pub(super) mod keys;
+mod mismatches;
 pub(super) mod nested_keys;
 pub(super) mod shape;
 pub(super) mod texts;

@@ -2,8 +2,9 @@
 
 use serde_json::{Map, Value as Json};
 
+use super::keys;
+use super::mismatches::fits;
 use super::wrong_kind::{COMMAND, RUN, examples};
-use super::{keys, shape};
 use crate::diagnostic::{Diagnostic, nearest};
 use crate::syntax::not_yaml::hint_for_line;
 use crate::syntax::tree::{Entry, Node};
@@ -107,7 +108,7 @@ fn renamed(value: &Node, mapping: &Node, ours: &str, schema: &Json) -> String {
     if mapping.get(ours).is_some() {
         return format!("remove it, or merge it into `{ours}`");
     }
-    match examples(schema, &format!("{ours}: ")).filter(|_| !shape::fits(value, schema)) {
+    match examples(schema, &format!("{ours}: ")).filter(|_| !fits(value, schema)) {
         Some(examples) => format!("did you mean `{ours}`? Write for example {examples}"),
         None => format!("did you mean `{ours}`?"),
     }

@@ -8,7 +8,7 @@ use longshore_protocol::PoolName;
 use longshore_protocol::features::HostPattern;
 use serde_json::Value as Json;
 
-use super::shape::{Subject, fits, kinds};
+use super::mismatches::{Subject, fits, kinds};
 use crate::expression::OPEN;
 use crate::limits;
 use crate::retry::{Retry, RetryOn};

@@ -3,10 +3,9 @@
 use std::collections::{BTreeSet, HashSet};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 
 use ignore::{DirEntry, WalkBuilder};
-use longshore_inputs::sources::IGNORE_FILE;
+use longshore_inputs::sources::{IGNORE_FILE, git_command};
 use longshore_protocol::encoding::{SAVE_AS_UTF8, decode};
 use serde_json::Value;
 
@@ -165,7 +164,7 @@ fn walk(accepts: impl Fn(&Path) -> bool + Send + Sync + 'static, obeys_git: bool
 }
 
 fn tracked_files() -> Vec<String> {
-    let listed = Command::new("git").args(["ls-files", "-z", "--cached"]).stdin(Stdio::null()).output();
+    let listed = git_command(Path::new(".")).args(["ls-files", "-z", "--cached"]).output();
     let listed = listed.map(|output| output.stdout).unwrap_or_default();
     String::from_utf8_lossy(&listed).split_terminator('\0').map(str::to_owned).collect()
 }

@@ -3,7 +3,7 @@
 use serde::Deserialize;
 
 use super::*;
-use crate::dockerfile::variables::on_platform;
+use crate::dockerfile::platform::on_platform;
 use crate::pull::{DEFAULT_REGISTRY, split_registry};
 
 #[derive(Debug, Deserialize)]

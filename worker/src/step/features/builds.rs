@@ -8,7 +8,7 @@ use longshore_engine::{Engine, EngineError, HostCache, Image};
 use longshore_protocol::dockerfile::{Dockerfile, PlatformBase, on_this_platform};
 use longshore_protocol::features::{Build, ImageContents};
 use longshore_protocol::job::Source;
-use longshore_protocol::{InfraStage, SnapshotId};
+use longshore_protocol::{ImageHash, InfraStage, RunId, SnapshotId};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
@@ -176,12 +176,38 @@ pub(crate) async fn run<E: Engine>(
     build: &Build,
     progress: mpsc::Sender<String>,
 ) -> Result<Image, EngineError> {
-    Box::pin(unknown_bases::refresh(images, tenant, build, &progress)).await?;
+    Box::pin(refresh_unknown_bases(images, tenant, build, &progress)).await?;
     run_once(images, tenant, reference, build, progress).await
 }
 
+/// A trial build shows the names of the unknown bases. If none of them has changed, the real build finds everything in
+/// `BuildKit`'s cache.
+async fn refresh_unknown_bases<E: Engine>(
+    images: &RunImages<'_, E>,
+    tenant: &str,
+    build: &Build,
+    progress: &mpsc::Sender<String>,
+) -> Result<(), EngineError> {
+    if !unknown_bases::need_refresh(images, build).await? {
+        return Ok(());
+    }
+    // The name must be new, because the Engine does not build an image that it has.
+    let trial = format!("{}-{}", build.reference(tenant), ImageHash::of(RunId::new().to_string().as_bytes()));
+    let with_cache = Build { no_cache: false, ..build.clone() };
+    let (sender, lines) = mpsc::channel(LINES_MAX);
+    let building = run_once(images, tenant, &trial, &with_cache, sender);
+    let (built, names) = tokio::join!(building, unknown_bases::names_in(lines, progress));
+    match built {
+        Ok(_) => commit::remove_snapshot(images.context, &SnapshotId(trial)).await,
+        // An outdated base may be the cause.
+        Err(EngineError::BuildFailed { .. }) => {}
+        Err(error) => return Err(error),
+    }
+    unknown_bases::refresh(images, names).await
+}
+
 /// Like [`run`], but uses whichever copies of unknown bases the Engine has.
-pub(super) async fn run_once<E: Engine>(
+async fn run_once<E: Engine>(
     images: &RunImages<'_, E>,
     tenant: &str,
     reference: &str,

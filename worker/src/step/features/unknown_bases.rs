@@ -6,13 +6,10 @@ use std::collections::BTreeSet;
 use longshore_engine::{Engine, EngineError};
 use longshore_protocol::dockerfile::{Dockerfile, PlatformBase, on_this_platform};
 use longshore_protocol::features::{Build, ImageContents};
-use longshore_protocol::{ImageHash, RunId, SnapshotId};
 use serde_json::Value;
 use tokio::sync::mpsc;
 
-use super::builds::{self, LINES_MAX};
 use crate::state::images::RunImages;
-use crate::workspace::commit;
 
 /// The most names that are taken from a build's output, which its commands can write too.
 const NAMES_MAX: usize = 256;
@@ -44,37 +41,27 @@ pub(super) async fn of_triggers<E: Engine>(
     Ok(unknown)
 }
 
-/// Applies the pull policy to a build's unknown bases, because `BuildKit` takes any copy that the Engine has. A trial
-/// build shows their names. If none of them has changed, the real build finds everything in `BuildKit`'s cache.
-pub(super) async fn refresh<E: Engine>(
-    images: &RunImages<'_, E>,
-    tenant: &str,
-    build: &Build,
-    progress: &mpsc::Sender<String>,
-) -> Result<(), EngineError> {
+/// Whether the pull policy must be applied to a build's unknown bases, because `BuildKit` takes any copy that the
+/// Engine has.
+pub(super) async fn need_refresh<E: Engine>(images: &RunImages<'_, E>, build: &Build) -> Result<bool, EngineError> {
     let is_listed = build.bases.iter().any(|name| PlatformBase::is_unknown_name(name));
-    if images.accepts_any() || !is_listed && of_triggers(images, build).await?.is_empty() {
-        return Ok(());
-    }
-    // The name must be new, because the Engine does not build an image that it has.
-    let trial = format!("{}-{}", build.reference(tenant), ImageHash::of(RunId::new().to_string().as_bytes()));
-    let with_cache = Build { no_cache: false, ..build.clone() };
-    let (sender, mut lines) = mpsc::channel::<String>(LINES_MAX);
+    Ok(!images.accepts_any() && (is_listed || !of_triggers(images, build).await?.is_empty()))
+}
+
+/// Passes a build's output on, and returns the names of the images that it reports.
+pub(super) async fn names_in(mut lines: mpsc::Receiver<String>, progress: &mpsc::Sender<String>) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
-    let read = async {
-        while let Some(line) = lines.recv().await {
-            if names.len() < NAMES_MAX {
-                names.extend(image_in(&line).map(str::to_owned));
-            }
-            let _ = progress.send(line).await; // the receiver may be gone
+    while let Some(line) = lines.recv().await {
+        if names.len() < NAMES_MAX {
+            names.extend(image_in(&line).map(str::to_owned));
         }
-    };
-    match tokio::join!(builds::run_once(images, tenant, &trial, &with_cache, sender), read).0 {
-        Ok(_) => commit::remove_snapshot(images.context, &SnapshotId(trial)).await,
-        // An outdated base may be the cause.
-        Err(EngineError::BuildFailed { .. }) => {}
-        Err(error) => return Err(error),
+        let _ = progress.send(line).await; // the receiver may be gone
     }
+    names
+}
+
+/// Applies the pull policy to these images.
+pub(super) async fn refresh<E: Engine>(images: &RunImages<'_, E>, names: BTreeSet<String>) -> Result<(), EngineError> {
     for name in names {
         // `BuildKit` asks the registry for an image that the Engine lacks.
         if images.context.find_image(&name).await?.is_some() {
