@@ -124,7 +124,8 @@ impl Supervisor {
                 let mut unfit = self.clean_up(&clean, &mut contents).err();
                 unfit.iter_mut().for_each(shorten);
                 let root_changed = std::fs::metadata("/").ok().map(|root| FileTime::changed(&root));
-                self.link.send(&FromSupervisor::Cleaned(Cleaned { unfit, contents, root_changed }));
+                let blocking_table = crate::users::blocking_table().map(str::to_owned);
+                self.link.send(&FromSupervisor::Cleaned(Cleaned { unfit, contents, root_changed, blocking_table }));
             }
             ToSupervisor::End => self.end = Some(End::Requested),
         }

@@ -3,9 +3,9 @@
 //! This module parses the files itself, because the C library's lookup would load the image's NSS modules into this
 //! statically linked program. The rules are Docker's (moby `user.GetExecUser`).
 
-use std::fs::{File, OpenOptions};
+use std::fs::{File, Metadata, OpenOptions};
 use std::io::Read;
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 
 /// The maximum number of bytes that are read from `/etc/passwd` or `/etc/group`. Ten thousand users take about 1 MiB.
 const TABLE_BYTES_MAX: u64 = 8 << 20;
@@ -52,6 +52,13 @@ impl Names {
 fn name_in(text: &str, id: u32) -> String {
     let id = id.to_string();
     table(text).find(|fields| fields.get(2) == Some(&id.as_str())).map_or(id.clone(), |fields| fields[0].to_owned())
+}
+
+/// See [`Cleaned::blocking_table`](longshore_supervisor::wire::Cleaned::blocking_table).
+pub(crate) fn blocking_table() -> Option<&'static str> {
+    let null = libc::makedev(1, 3);
+    let may_block = |about: Metadata| !about.is_file() && !about.is_dir() && about.rdev() != null;
+    ["/etc/passwd", "/etc/group"].into_iter().find(|path| std::fs::metadata(path).is_ok_and(may_block))
 }
 
 /// Reads the passwd or group file. A missing file counts as empty. The file is opened without blocking, because an

@@ -514,4 +514,8 @@ pub struct Cleaned {
     /// upper directory. Older supervisors, which ignore [`Clean::undo`], send `None`.
     #[serde(default)]
     pub root_changed: Option<FileTime>,
+    /// The table of users or groups, if it has become a pipe or a device. An Engine reads both tables whenever it starts
+    /// a container, and would wait for ever.
+    #[serde(default)]
+    pub blocking_table: Option<String>,
 }

@@ -140,6 +140,13 @@ pub enum EngineError {
         /// The names of the first few such files.
         files: String,
     },
+    /// The container's table of users or groups is a pipe or a device. An Engine that started a container from such a
+    /// snapshot would wait for it, while holding locks that other containers need.
+    #[error("{path} is a pipe or a device, and no container can start from such files")]
+    BlockingTable {
+        /// The table's path.
+        path: String,
+    },
     /// The call timed out.
     #[error("{operation} took longer than {} s", limit.as_secs())]
     Slow {
@@ -193,6 +200,7 @@ impl EngineError {
             | Self::BuildFailed { .. }
             | Self::CannotStart { .. }
             | Self::ReservedNames { .. }
+            | Self::BlockingTable { .. }
             | Self::Refused { .. } => ErrorClass::Request,
         }
     }
@@ -221,6 +229,7 @@ impl EngineError {
             | Self::CannotStart { .. }
             | Self::BuildFailed { .. }
             | Self::ReservedNames { .. }
+            | Self::BlockingTable { .. }
             | Self::Refused { .. } => false,
         }
     }

@@ -79,6 +79,7 @@ async fn commit_failed(task: &mut Task, end: End, error: EngineError) -> End {
         EngineError::ReservedNames { .. } => {
             commands_own(End::infra(InfraStage::Snapshot, InfraCause::ReservedNames.with(error)))
         }
+        EngineError::BlockingTable { .. } => End::error(format!("its files could not be kept: {error}")),
         error => End::of_engine(InfraStage::Snapshot, &error),
     };
     // A step that had already failed keeps its outcome. Only a step that passed becomes `infra`.

@@ -180,10 +180,12 @@ impl Seal<'_> {
     async fn commit(&self, way: SnapshotWay) -> Result<Committed, EngineError> {
         let Self { parts, container, snapshot, .. } = *self;
         // A commit ignores sockets: if a step replaced a file by a socket, the old file would be in the snapshot.
-        if parts.supervisors.is_running(container).await.is_some()
-            && let Err(error) = parts.supervisors.clean(container).await
-        {
-            tracing::debug!(%container, %error, "cannot clean a container before its commit");
+        if parts.supervisors.is_running(container).await.is_some() {
+            match parts.supervisors.clean(container).await {
+                Ok(_) => {}
+                Err(error @ EngineError::BlockingTable { .. }) => return Err(error),
+                Err(error) => tracing::debug!(%container, %error, "cannot clean a container before its commit"),
+            }
         }
         // A running container shows its old files even after a swap. A stopped one shows the marker, and is refused.
         if way == SnapshotWay::CommitAfterFailure {

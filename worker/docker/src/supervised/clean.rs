@@ -34,6 +34,9 @@ impl Supervisors {
     ) -> Result<Cleaned, EngineError> {
         let cleaned = self.require(container).await?.clean(sockets, Undo::default()).await?;
         self.note_contents(container.as_str(), cleaned.contents);
+        if let Some(path) = cleaned.blocking_table {
+            return Err(EngineError::BlockingTable { path });
+        }
         Ok(cleaned.unfit.map_or(Cleaned::Ready, |because| Cleaned::Unfit { because }))
     }
 }
