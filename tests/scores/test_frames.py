@@ -10,6 +10,7 @@ import pandas as pd
 import pyarrow as pa
 import pytest
 from harness import BUSYBOX
+from odd_values import odd_rows
 from pandas.testing import assert_frame_equal, assert_index_equal
 
 import longshore
@@ -64,6 +65,15 @@ def test_numpy_and_pandas_values_in_a_list_keep_their_meaning(up):
         (pd.Timedelta(-1, "ns"), -1e-9),
         (pd.Timestamp("2026-07-01 12:00", tz="Europe/Berlin"), "2026-07-01T12:00:00+02:00"),
         ([pd.NA, pd.NaT], [None, None]),
+        (np.str_("\ud83d"), "\ud83d"),
+        (np.complex64(1 + 2j), "(1+2j)"),
+        (np.timedelta64(3, "M"), "3 months"),
+        (np.ma.masked_array([1, 2], [False, True]), [1, None]),
+        (np.array([(1, 0.5)], [("n", "i8"), ("x", "f8")]), [{"n": 1, "x": 0.5}]),
+        (pd.Series([2**53 + 1, None], dtype="Int64"), [2**53 + 1, None]),
+        (pd.Categorical(["a"]), ["a"]),
+        ([pd.Period("2026-01"), pd.Interval(0, 1)], ["2026-01", "(0, 1]"]),
+        ([pa.array([[1], None]), pa.chunked_array([["a"], ["b"]]), pa.scalar(0.5)], [[[1], None], ["a", "b"], 0.5]),
     ]
     _, [row] = received([{"all": [given for given, _ in pairs]}])
     assert repr(row["all"]) == repr([expected for _, expected in pairs])
@@ -129,9 +139,15 @@ def test_a_column_gets_a_type_that_changes_no_cell(up):
             "huge": 10**30,
             "mixed": 2**53 + 1,
             "loss": 0.5,
-            "lines": "answer=3.10\nscore=1\ntiny=0.00001\nloss=inf",
+            "lines": "answer=3.10\nscore=1\ntiny=0.00001\nloss=inf\nword=NaN",
         },
-        {"huge": 1, "mixed": 0.5, "loss": float("nan"), "late": [1], "lines": "answer=yes\nscore=nan\ntiny=no"},
+        {
+            "huge": 1,
+            "mixed": 0.5,
+            "loss": float("nan"),
+            "late": [1],
+            "lines": "answer=yes\nscore=nan\ntiny=no\nloss=.5",
+        },
     ]
     script = 'echo "$LINES" >>$LONGSHORE_OUTPUT'
     results = longshore.batch(rows, script, image=BUSYBOX, env={"LINES": "${{ row.lines }}"}).to_pandas()
@@ -144,9 +160,47 @@ def test_a_column_gets_a_type_that_changes_no_cell(up):
         "values.answer": pd.Series(["3.10", "yes"], dtype="string"),
         "values.score": pd.Series([1.0, np.nan]),
         "values.tiny": pd.Series(["0.00001", "no"], dtype="string"),
-        "values.loss": pd.Series([np.inf, np.nan]),
+        "values.loss": pd.Series([np.inf, 0.5]),
+        "values.word": pd.Series(["NaN", None], dtype="string"),
     }
     assert_frame_equal(results[list(expected)], pd.DataFrame(expected), check_exact=True)
+
+
+def test_the_text_nan_is_no_number(up):
+    cells = ["NaN", float("nan"), "inf", "-Infinity", float("-inf"), 0.5]
+    rows = [{"mixed": it, "nested": [{"NaN": it}], "loss": float("inf")} for it in cells]
+    results = longshore.batch(rows, "true", image=BUSYBOX).to_pandas()
+    assert repr(list(results["fields.mixed"])) == repr(cells)
+    assert repr(list(results["fields.nested"])) == repr([row["nested"] for row in rows])
+    assert results["fields.loss"].dtype == "float64"
+
+
+def test_generated_values_come_back_in_a_frame(up):
+    rows = odd_rows(30)
+    frame = pd.DataFrame({name: pd.Series([row[name] for row in rows], dtype=object) for name in ("text", "value")})
+    for given in (rows, frame):
+        results = longshore.batch(given, "true", image=BUSYBOX).to_pandas()
+        assert results["passed"].all()
+        for name in frame:
+            assert repr(list(results[f"fields.{name}"])) == repr([row[name] for row in rows])
+    for given in ([{"\ud83d": 1}], pd.DataFrame([[1]], columns=pd.Index(["\ud83d"], dtype=object))):
+        assert list(longshore.batch(given, "true", image=BUSYBOX).to_pandas()["fields.\ud83d"]) == [1]
+
+
+def test_columns_may_be_arrays_of_any_library(up):
+    data = datasets.Dataset.from_dict({"prompt": ["a", "b"]})
+    columns = {
+        "prompt": data["prompt"],
+        "ids": np.array([[1, 2], [3, 4]]),
+        "reward": pd.Series([0.5, np.nan], index=[7, 3]),
+        "arrow": pa.array([2**62 + 1, None]),
+    }
+    assert received(columns)[1] == [
+        {"prompt": "a", "ids": [1, 2], "reward": 0.5, "arrow": 2**62 + 1},
+        {"prompt": "b", "ids": [3, 4], "reward": None, "arrow": None},
+    ]
+    for batch in (data[:], pa.RecordBatch.from_pydict(data[:]), np.array([("a",), ("b",)], [("prompt", "U1")])):
+        assert received(batch)[1] == data.to_list()
 
 
 def test_a_run_without_results_has_the_common_columns(up):
@@ -171,10 +225,7 @@ def test_a_data_set_gives_the_rows_that_it_shows(up):
         received(datasets.DatasetDict(train=whole, test=chosen))
 
 
-@pytest.mark.parametrize(
-    ("columns", "message"),
-    [(["a", "a"], "two fields"), ([1, "1"], "two fields"), (pd.Index([("a", 1), ("a", 2)]), "name must be")],
-)
-def test_columns_that_would_be_merged_are_refused(up, columns, message):
-    with pytest.raises((ValueError, TypeError), match=message):
+@pytest.mark.parametrize("columns", [["a", "a"], [1, "1"]])
+def test_columns_that_would_be_merged_are_refused(up, columns):
+    with pytest.raises(ValueError, match="two fields"):
         received(pd.DataFrame([[1, 2]], columns=columns))

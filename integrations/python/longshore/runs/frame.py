@@ -5,6 +5,8 @@ from typing import Any
 
 import pandas
 
+from .values import SURROGATE
+
 # The columns that every result has, with types that do not depend on the data. No name has a dot, so none can collide
 # with `values.NAME` or `fields.NAME`.
 COLUMNS: dict[str, Any] = {
@@ -30,7 +32,7 @@ COLUMNS: dict[str, Any] = {
 # The values and the fields come after these columns, so that they are visible in a notebook.
 LEADING = ["key", "repeat", "verdict", "passed"]
 PASSED = {"passed": True, "failed": False}
-# How the export writes the floats that JSON lacks, and how Python prints them.
+# How a command prints the floats that JSON lacks.
 NOT_FINITE = {"NaN", "Infinity", "-Infinity", "nan", "inf", "-inf"}
 
 
@@ -51,18 +53,23 @@ def to_frame(records: Iterable[dict[str, Any]], rows: pandas.DataFrame | None) -
     common = {name: pandas.Series(cells, dtype=COLUMNS[name]) for name, cells in fixed.items()}
     columns = {name: common[name] for name in LEADING}
     for name in values.names():
-        column = _series([float(cell) if cell in NOT_FINITE else cell for cell in values.pop(name)])
+        column = _series(_with_floats(values.pop(name)))
         # An answer of `3.10` among words is a word too.
         is_numeric = pandas.api.types.is_numeric_dtype(column)
         columns[f"values.{name}"] = column if is_numeric else pandas.Series(written.pop(name), dtype="string")
     if rows is None:
         columns |= {f"fields.{name}": _series(fields.pop(name)) for name in fields.names()}
-        return pandas.DataFrame(columns | common)
+        return _joined(columns | common)
     rows = rows.take([number - 1 for number in fixed["number"]])
     columns |= {f"fields.{name}": column.reset_index(drop=True) for name, column in rows.items()}
     # pandas cannot group by a name that is both a column and a level. Such a level remains as `fields.NAME`.
     index = rows.index.set_names([None if name in COLUMNS else name for name in rows.index.names])
-    return pandas.DataFrame(columns | common).set_axis(index)
+    return _joined(columns | common).set_axis(index)
+
+
+def _joined(columns: dict[str, "pandas.Series[Any]"]) -> pandas.DataFrame:
+    names = pandas.Index(list(columns), dtype=object if _has_surrogates(columns) else None)
+    return pandas.DataFrame(dict(enumerate(columns.values()))).set_axis(names, axis="columns")
 
 
 class _Columns:
@@ -91,6 +98,12 @@ class _Columns:
         return cells
 
 
+def _with_floats(values: list[Any]) -> list[Any]:
+    """A command writes only text, so `NaN` is taken for a number only beside other numbers."""
+    has_numbers = any(isinstance(value, int | float) for value in values)
+    return [float(value) if has_numbers and value in NOT_FINITE else value for value in values]
+
+
 def _series(cells: list[Any]) -> "pandas.Series[Any]":
     """Chooses a type that changes no cell. pandas itself would round large integers in a column with a gap."""
     kinds = {type(cell) for cell in cells if cell is not None}
@@ -98,7 +111,7 @@ def _series(cells: list[Any]) -> "pandas.Series[Any]":
     if kinds == {bool}:
         dtype = "boolean"
     elif kinds == {str}:
-        dtype = "string"
+        dtype = object if _has_surrogates(cells) else "string"
     elif kinds == {int} and all(cell is None or -(2**63) <= cell < 2**63 for cell in cells):
         dtype = "Int64"
     elif kinds and all(map(_fits_float, cells)):
@@ -107,7 +120,10 @@ def _series(cells: list[Any]) -> "pandas.Series[Any]":
     return column
 
 
+def _has_surrogates(texts: Iterable[str | None]) -> bool:
+    """pandas keeps strings in Arrow, which takes only valid UTF-8."""
+    return any(text and SURROGATE.search(text) for text in texts)
+
+
 def _fits_float(cell: Any) -> bool:
-    if isinstance(cell, str):
-        return cell in NOT_FINITE
     return cell is None or type(cell) is float or (type(cell) is int and abs(cell) <= 2**53)

@@ -8,7 +8,6 @@ from .values import encode
 
 ROWS_STEP = "batch"
 PREPARE_STEP = "prepare"
-ROWS_FILE = "rows.jsonl"
 # JSON allows these characters in a string, but YAML refuses them or takes them for line breaks.
 UNSAFE_IN_YAML = re.compile("[\x7f-\x9f\u2028\u2029\ufeff\ufffe\uffff]")
 # The keys of the pipeline file whose argument has another name.
@@ -48,15 +47,14 @@ class PipelineText:
         return "\n".join(self._lines).encode()
 
     def explain(self, message: str) -> str:
-        """Names arguments and rows in place of lines, because the user never saw the files."""
+        """Names arguments in place of lines, because the user never saw the file."""
 
         def argument(place: re.Match[str]) -> str:
             name = self._arguments.get(int(place[1]))
             return f"{name}: " if name else ""
 
         message = re.sub(r"pipeline\.yaml:(\d+)(?::\d+)?: ", argument, message)
-        message = message.removeprefix("the pipeline is invalid: ")
-        return message.replace(f"{ROWS_FILE}, line ", "row ").replace("a row in line ", "row ")
+        return message.removeprefix("the pipeline is invalid: ")
 
     def _add_step(self, name: str, keys: dict[str, Any], script_argument: str) -> None:
         self._lines.append(f"- name: {name}")

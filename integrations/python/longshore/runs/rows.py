@@ -1,7 +1,8 @@
-"""Writes a list, a DataFrame or a data set as JSON lines, one row at a time."""
+"""Writes a list, a DataFrame, a dict of columns or a data set as JSON lines, one row at a time."""
 
+import contextlib
+import functools
 import math
-import os
 import sys
 from collections.abc import Iterable, Iterator, Mapping
 from typing import IO, TYPE_CHECKING, Any, TypeGuard
@@ -37,13 +38,15 @@ def is_frame(rows: object) -> TypeGuard["pandas.DataFrame"]:
 
 def frame_fields(frame: "pandas.DataFrame") -> "pandas.DataFrame":
     """A copy with one column for each field: the named levels of the index, and then the frame's own columns."""
+    # The type `object` also holds a name that is not valid Unicode.
+    as_index = functools.partial(sys.modules["pandas"].Index, dtype=object)
     fields = frame.copy()
-    fields.columns = names_of(frame.columns)
+    fields.columns = as_index(names_of(frame.columns))
     for level, name in reversed(list(enumerate(frame.index.names))):
         # `set_index(drop=False)` leaves a column of the same name.
         if name is not None and name not in frame.columns:
             fields.insert(0, name, frame.index.get_level_values(level), allow_duplicates=True)
-    fields.columns = names_of(fields.columns)
+    fields.columns = as_index(names_of(fields.columns))
     return fields
 
 
@@ -58,24 +61,48 @@ def _iterate(rows: Any) -> Iterator[Any]:
         rows = rows.with_format(None, **selection)
     if _is_instance(rows, "datasets", "IterableDataset"):
         rows = rows.with_format(None)
+    if _is_instance(rows, "pyarrow", "RecordBatch"):
+        rows = sys.modules["pyarrow"].Table.from_batches([rows])
     if _is_instance(rows, "pyarrow", "Table"):
         names_of(rows.column_names)
         rows = (row for batch in rows.to_batches(ARROW_BATCH_ROWS) for row in batch.to_pylist())
-    if isinstance(rows, str | bytes | os.PathLike | Mapping) or not isinstance(rows, Iterable):
-        raise TypeError(f"rows must be a list of dicts, a DataFrame or a data set, not {type(rows).__name__}")
+    if isinstance(rows, Mapping):
+        rows = _of_columns(rows)
+    if isinstance(rows, bytes) or not isinstance(rows, Iterable):
+        kinds = "a list of dicts, a dict of columns, a DataFrame, a data set or a path"
+        raise TypeError(f"rows must be {kinds}, not {type(rows).__name__}")
     yield from rows
+
+
+def _of_columns(columns: Mapping[Any, Any]) -> Iterator[dict[Any, Any]]:
+    lengths = {name: _length(name, column) for name, column in columns.items()}
+    if len(set(lengths.values())) > 1:
+        raise ValueError(f"the columns must have the same length, but have {lengths}")
+    cells = [map(_none_if_nan, it) if _is_instance(it, "pandas", "Series") else it for it in columns.values()]
+    for row in zip(*cells, strict=True):
+        yield dict(zip(lengths, row, strict=True))
+
+
+def _length(name: Any, column: Any) -> int:
+    # A text is no column of letters, and a set or a dict has no order that other columns share.
+    if hasattr(column, "__getitem__") and not isinstance(column, str | bytes | Mapping) and not is_frame(column):
+        with contextlib.suppress(TypeError):
+            return len(column)
+    hint = "for a single row, pass [row]"
+    raise TypeError(f"the column {name!r} must be a list or an array, not {type(column).__name__}; {hint}")
 
 
 def _of_frame(frame: "pandas.DataFrame") -> Iterator[dict[Any, Any]]:
     """Reads column by column, because `iterrows` would turn the integers of a row into floats."""
     names = list(frame.columns)
     for _, *cells in frame.itertuples(name=None):
-        # pandas marks a missing cell with NaN, even in a column of strings.
-        yield {name: None if _is_nan(cell) else cell for name, cell in zip(names, cells, strict=True)}
+        yield dict(zip(names, map(_none_if_nan, cells), strict=True))
 
 
-def _is_nan(cell: Any) -> bool:
-    return (isinstance(cell, float) or _is_instance(cell, "numpy", "floating")) and math.isnan(cell)
+def _none_if_nan(cell: Any) -> Any:
+    """pandas marks a missing cell with NaN, even in a column of strings."""
+    is_float = isinstance(cell, float) or _is_instance(cell, "numpy", "floating")
+    return None if is_float and math.isnan(cell) else cell
 
 
 def _is_instance(value: object, module: str, name: str) -> bool:
@@ -89,12 +116,10 @@ def _located(error: Exception, number: int, fields: Mapping[Any, Any]) -> Except
     place = f"row {number}"
     for name, value in fields.items():
         try:
-            encode(value).encode()
+            encode(value)
         except (TypeError, ValueError, RecursionError) as own:
             error, place = own, f"{place}, field {name!r}"
             break
     if isinstance(error, RecursionError):
         return ValueError(f"{place}: the value contains itself, or is nested too deeply")
-    if isinstance(error, UnicodeEncodeError):
-        return ValueError(f"{place}: a string has a lone surrogate, which UTF-8 cannot represent")
     return (TypeError if isinstance(error, TypeError) else ValueError)(f"{place}: {error}")

@@ -1,6 +1,5 @@
 """A run on the coordinator, and its results."""
 
-import json
 import time
 import warnings
 from collections.abc import Iterator
@@ -12,6 +11,7 @@ from ..errors import FleetError, PrepareError, UnscoredWarning
 from .progress import Display, Progress, open_display
 from .session import BRIEF_OUTAGE_S, Session, connect, download
 from .summary import Summary
+from .values import decode_record
 
 if TYPE_CHECKING:
     import pandas
@@ -136,7 +136,7 @@ class Run:
             if expected is not None and (count := sum(1 for _ in file)) != expected:
                 raise RuntimeError(f"run {self.id} has {count} of {expected} results; call wait(), and read again")
             file.seek(0)
-            yield from map(json.loads, file)
+            yield from map(decode_record, file)
 
     def _row_name(self, key: str | int, repeat: int) -> str:
         query: dict[str, Any] = {"key": str(key)}

@@ -1,6 +1,7 @@
 """Submits a batch."""
 
 import contextlib
+import datetime
 import math
 import os
 import tarfile
@@ -17,9 +18,10 @@ import httpx
 
 from ..coordinator import TIMEOUT, Endpoint
 from ..errors import FleetError, RefusedError
-from .pipeline import ROWS_FILE, ROWS_STEP, PipelineText, Settings
+from .data_file import Data, data_of
+from .pipeline import ROWS_STEP, PipelineText, Settings
 from .progress import CANCELLED, Display, open_display
-from .rows import frame_fields, is_frame, write_rows
+from .rows import frame_fields, is_frame
 from .run import Run
 from .session import BRIEF_OUTAGE_S, connect
 from .sources import add_source
@@ -31,7 +33,7 @@ Source = str | Mapping[str, str] | Mapping[Path, str]
 
 
 def batch(
-    rows: Iterable[Any],
+    rows: Iterable[Any] | str | os.PathLike[str],
     command: str | Sequence[str],
     *,
     image: str,
@@ -39,6 +41,8 @@ def batch(
     prepare: str | None = None,
     key: str | None = None,
     samples: bool = False,
+    columns: Sequence[str] = (),
+    entries: Literal["rows", "columns"] | None = None,
     repeat: int | None = None,
     parallel: int | None = None,
     retry: int | None = None,
@@ -49,7 +53,7 @@ def batch(
     workdir: str | None = None,
     user: str | None = None,
     fresh: bool = False,
-    timeout: str | int | None = None,
+    timeout: str | float | datetime.timedelta | None = None,
     memory: str | None = None,
     cpus: float | str | None = None,
     disk: str | None = None,
@@ -70,15 +74,15 @@ def batch(
     run. An argument that is not described here means the same as the flag of `longshore batch`.
 
     Args:
-        rows: A pandas DataFrame, a Hugging Face data set, an Arrow table, or any iterable of dicts, dataclasses, named
-            tuples or pydantic models.
+        rows: A pandas DataFrame, a Hugging Face data set, an Arrow table, a dict of columns, any iterable of dicts,
+            dataclasses, named tuples or pydantic models, or the path of a data file or of its shards.
         command: A shell script, or a program and its arguments. Arguments may contain `${{ row.FIELD }}`.
         image: The image that the command runs in.
         source: Directories to copy into the container: `"eval:/eval"` or `{"eval": "/eval"}`.
         prepare: A shell script that runs once. Each row starts from its files.
         key: The field that identifies a row. The default is the row's number, from 1.
         repeat: How many times each row runs.
-        timeout: The time limit for one row, in whole seconds or as a text such as `"10m"`.
+        timeout: The time limit for one row, in seconds, as a `timedelta`, or as a text such as `"10m"`.
         network: `"internet"`, `"bridge"`, or a list of the hosts that may be reached. By default there is none.
         coordinator: The default is `$LONGSHORE_COORDINATOR`, or else the address of a running `longshore up`.
         token: The default is `$LONGSHORE_TOKEN`.
@@ -94,7 +98,10 @@ def batch(
     if not command:
         raise ValueError("the command is empty")
     directories = _directories(source)
-    for_each = {"file": ROWS_FILE, "key": key, "samples": samples or None, "repeat": repeat, "parallel": parallel}
+    frame = frame_fields(rows) if is_frame(rows) else None
+    data = data_of(rows if frame is None else frame)
+    for_each = {"file": data.name, "key": key, "samples": samples or None, "repeat": repeat, "parallel": parallel}
+    layout = {"columns": _texts("columns", columns), "entries": entries}
     settings = Settings(
         image=image,
         sources=[{"path": path, "target": target} for path, (_, target) in directories.items()],
@@ -111,10 +118,10 @@ def batch(
         of_rows={
             **({"run": command} if isinstance(command, str) else {"command": _texts("command", command)}),
             "outputs": _texts("outputs", outputs),
-            "timeout": timeout if isinstance(timeout, str | None) else f"{math.ceil(timeout)}s",
+            "timeout": timeout if isinstance(timeout, str | None) else _duration(timeout),
             "retry": retry,
             "fresh": fresh or None,
-            "for_each": for_each | {"min_passed": "0%"},
+            "for_each": for_each | layout | {"min_passed": "0%"},
             "resources": {"memory": memory, "cpus": cpus, "disk": disk, "gpus": gpus},
         },
     )
@@ -124,28 +131,23 @@ def batch(
     with connect(endpoint, BRIEF_OUTAGE_S) as session:
         session.get("/v1/runs", limit=1)
 
-    frame = frame_fields(rows) if is_frame(rows) else None
     run = Run(endpoint, _new_run_id(), ROWS_STEP, frame)
     with open_display(progress) as display:
-        archive = _upload(endpoint, rows if frame is None else frame, directories, display)
+        archive = _upload(endpoint, data, directories, display)
         query = {"run": run.id, "archive": archive, "label": [f"{k}={v}" for k, v in (labels or {}).items()]}
         with _cancelled_by_interrupt(run, display):
-            _submit(endpoint, pipeline, query | ({} if name is None else {"name": name}))
+            _submit(endpoint, pipeline, data, query | ({} if name is None else {"name": name}))
             display.link(run.url)
             if wait:
                 run._follow(display)
     return run
 
 
-def _upload(endpoint: Endpoint, rows: object, directories: dict[str, tuple[Path, str]], display: Display) -> str:
+def _upload(endpoint: Endpoint, data: Data, directories: dict[str, tuple[Path, str]], display: Display) -> str:
     display.status("reading the rows")
     with tempfile.TemporaryFile() as archive:
-        with tempfile.TemporaryFile() as lines, tarfile.open(fileobj=archive, mode="w") as tar:
-            write_rows(rows, lines)
-            header = tarfile.TarInfo(ROWS_FILE)
-            header.size = lines.tell()
-            lines.seek(0)
-            tar.addfile(header, lines)
+        with tarfile.open(fileobj=archive, mode="w") as tar:
+            data.add_to(tar)
             for name, (directory, _) in directories.items():
                 add_source(tar, name, directory)
         display.status("uploading")
@@ -153,18 +155,17 @@ def _upload(endpoint: Endpoint, rows: object, directories: dict[str, tuple[Path,
             return session.upload(archive)
 
 
-def _submit(endpoint: Endpoint, pipeline: PipelineText, query: dict[str, Any]) -> None:
+def _submit(endpoint: Endpoint, pipeline: PipelineText, data: Data, query: dict[str, Any]) -> None:
     """The run's id is in the query, so a request that is repeated after an outage starts no second run."""
     with connect(endpoint) as session:
         try:
             request = {"params": query, "content": pipeline.encode(), "timeout": SUBMIT_TIMEOUT}
             submitted = session.request("POST", "/v1/pipelines", **request)
         except RefusedError as error:
-            raise RefusedError(pipeline.explain(str(error)), error.code) from None
+            raise RefusedError(data.explain(pipeline.explain(str(error))), error.code) from None
     for warning in submitted.get("warnings", []):
-        # The coordinator reports what it assumes about a data file, but the format of this one is certain.
-        if not warning.startswith(f"{ROWS_FILE}: "):
-            warnings.warn(pipeline.explain(warning), stacklevel=3)
+        if not data.hides(warning):
+            warnings.warn(data.explain(pipeline.explain(warning)), stacklevel=3)
 
 
 @contextlib.contextmanager
@@ -198,6 +199,14 @@ def _directories(source: Source | None) -> dict[str, tuple[Path, str]]:
             raise NotADirectoryError(f"source: {directory} is not a directory")
         directories[f"source-{len(directories) + 1}"] = (directory, _text("source", target))
     return directories
+
+
+def _duration(timeout: float | datetime.timedelta) -> str:
+    seconds = timeout.total_seconds() if isinstance(timeout, datetime.timedelta) else float(timeout)
+    if not 0 < seconds < math.inf:
+        raise ValueError(f"timeout: {timeout!r} must be a positive number of seconds")
+    # Coordinators before 0.5.0 know only whole seconds.
+    return f"{seconds:.0f}s" if seconds.is_integer() else f"{seconds:.3f}s"
 
 
 def _texts(argument: str, values: Sequence[str]) -> list[str]:
