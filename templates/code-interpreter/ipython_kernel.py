@@ -10,25 +10,85 @@ import os
 import signal
 import sys
 import warnings
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from typing import Any
+from typing import Any, TextIO
 
+from ipykernel.displayhook import ZMQShellDisplayHook
 from ipykernel.ipkernel import IPythonKernel
 from ipykernel.kernelapp import IPKernelApp
+from ipykernel.zmqshell import ZMQInteractiveShell
+from jupyter_client.jsonutil import json_clean, json_default
 from traitlets.config import Config
 
 # Looking at a large data frame must not copy all of it to the client.
 DATA_CELLS_MAX = 100_000
 
 
+class StandardStream:
+    """ipykernel flushes `sys.stdout` and `sys.stderr` before it publishes a result, an error or the end of a call. If
+    code has closed or broken one of them, that message would never be sent."""
+
+    def __init__(self, name: str, descriptor: int, errors: str) -> None:
+        self._name = name
+        self._descriptor = descriptor
+        self._errors = errors
+        self._pipe = os.dup(descriptor)
+
+    def open(self) -> TextIO:
+        return open(self._descriptor, "w", buffering=1, encoding="utf-8", errors=self._errors, closefd=False)
+
+    def repair(self) -> None:
+        """A redirection that works is kept, as in a notebook."""
+        try:
+            os.fstat(self._descriptor)
+        except OSError:
+            os.dup2(self._pipe, self._descriptor)
+        for name in (self._name, f"__{self._name}__"):
+            try:
+                stream = getattr(sys, name)
+                stream.flush()
+                stream.write = stream.write  # IPython replaces this method during each call.
+            except Exception:  # noqa: BLE001 - the stream can be any object of the user's
+                setattr(sys, name, self.open())
+
+
+STREAMS = [StandardStream("stdout", 1, "strict"), StandardStream("stderr", 2, "backslashreplace")]
+
+
+def repair_streams() -> None:
+    for stream in STREAMS:
+        stream.repair()
+
+
+class ResultHook(ZMQShellDisplayHook):  # type: ignore[misc]
+    def finish_displayhook(self) -> None:
+        repair_streams()
+        super().finish_displayhook()
+
+
+class Shell(ZMQInteractiveShell):  # type: ignore[misc]
+    displayhook_class = ResultHook
+
+    def _showtraceback(self, *error: Any) -> None:
+        repair_streams()
+        super()._showtraceback(*error)
+
+
 class InterpreterKernel(IPythonKernel):  # type: ignore[misc]
+    shell_class = Shell
+
     async def do_execute(self, *, cell_meta: dict[str, Any], **request: Any) -> Any:
         # ipykernel's handler for SIGINT does not wake the event loop, so a top-level `await` would not be interrupted.
         # Once asyncio handles any signal, every signal wakes the loop.
         asyncio.get_running_loop().add_signal_handler(signal.SIGURG, lambda: None)
-        with environment(cell_meta["variables"]):
-            reply = await super().do_execute(**request)
+        # A thread may have closed a stream since the last call.
+        repair_streams()
+        try:
+            with environment(cell_meta["variables"]):
+                reply = await super().do_execute(**request)
+        finally:
+            repair_streams()
         # IPython publishes only errors that have a traceback. An unknown magic command has none.
         if reply["status"] == "error" and not reply["traceback"]:
             self.send_response(self.iopub_socket, "error", reply)
@@ -45,6 +105,18 @@ def environment(variables: dict[str, str]) -> Iterator[None]:
         for name in variables:
             os.environ.pop(name, None)
         os.environ.update(previous)
+
+
+def escaping_surrogates(pack: Callable[[Any], bytes]) -> Callable[[Any], bytes]:
+    """Jupyter sends UTF-8, so it would drop a result or an error with half a surrogate pair."""
+
+    def packed(message: Any) -> bytes:
+        try:
+            return pack(message)
+        except UnicodeEncodeError:
+            return json.dumps(json_clean(message), default=json_default).encode()
+
+    return packed
 
 
 def format_text(text: str, printer: Any, _is_cycle: bool) -> None:
@@ -89,6 +161,7 @@ def main() -> None:
     # output of a subprocess after the call has ended.
     app = IPKernelApp.instance(config=config, kernel_class=InterpreterKernel, outstream_class=None)
     app.initialize()
+    app.session.pack = escaping_surrogates(app.session.pack)
     for stream in (sys.stdout, sys.stderr):
         assert isinstance(stream, io.TextIOWrapper)
         stream.reconfigure(encoding="utf-8", line_buffering=True, write_through=False)

@@ -148,6 +148,7 @@ def test_an_error_has_a_traceback_without_colours(box):
         ("1 +", "SyntaxError"),
         ("%nothing", "UsageError"),
         ("exit(1)", "SystemExit"),
+        ("import sys; del sys.stdout", "AttributeError"),
         ("input()", "StdinNotImplementedError"),
     ],
 )
@@ -155,6 +156,44 @@ def test_an_error_keeps_the_state(box, code, name):
     box.run_code("kept = 1")
     assert box.run_code(code).error.name == name
     assert box.run_code("kept").text == "1"
+
+
+BREAK_A_STREAM = [
+    "sys.stdout.close()",
+    "sys.stderr.close()",
+    "sys.stdout.buffer.close()",
+    "sys.stdout.detach()",
+    "sys.stdout = None",
+    "sys.stdout = sys.stderr = object()",
+    "sys.stdout = open('/tmp/redirected', 'w'); sys.stdout.close()",
+    "sys.stdout = open('/dev/full', 'w'); print('lost')",
+    "sys.__stdout__.close(); sys.stdout = sys.__stdout__",
+    "os.close(1); os.close(2)",
+]
+
+
+@pytest.mark.parametrize("damage", BREAK_A_STREAM)
+def test_code_that_breaks_a_standard_stream_ends_and_the_next_call_prints(box, damage):
+    def run(rest):
+        execution = box.run_code(f"import os, sys; kept = 5; print('before'); {damage}\n{rest}", timeout=60)
+        assert "".join(execution.logs.stdout) == "before\n"
+        logs = box.run_code("print(kept); print('é', file=sys.stderr); os.system('echo child')", timeout=60).logs
+        assert ("".join(logs.stdout), "".join(logs.stderr)) == ("5\nchild\n", "é\n")
+        return execution
+
+    assert run("pass").error is None
+    assert run("kept + 1").text == "6"
+    assert run("1 / 0").error.name == "ZeroDivisionError"
+
+
+def test_a_redirection_that_works_lasts(box):
+    assert printed(box, "import io, sys; sys.stdout = caught = io.StringIO(); print(1)") == ""
+    assert box.run_code("print(2); sys.stdout = sys.__stdout__; caught.getvalue()").text == "1\n2\n"
+
+
+def test_half_a_surrogate_pair_reaches_the_client(box):
+    assert result(box, "'a' + chr(0xd83d)").text == "a\ud83d"
+    assert box.run_code("raise ValueError(chr(0xd83d))").error.value == "\ud83d"
 
 
 @pytest.mark.parametrize(("language", "code"), [("python", "import os; os.system('env')"), ("bash", "env")])
