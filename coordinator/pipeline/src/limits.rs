@@ -293,21 +293,21 @@ pub(super) fn retry(retry: &Retry) -> Check {
 }
 
 pub(super) fn timeout_ms(ms: u64) -> Check {
-    duration("`timeout`", ms)
+    duration("`timeout`", ms, 1)
 }
 
 pub(super) fn queue_timeout_ms(ms: u64) -> Check {
-    duration("`queue_timeout`", ms)
+    duration("`queue_timeout`", ms, 1000)
 }
 
 pub(super) fn grace_ms(ms: u64) -> Check {
-    duration("the grace period", ms)
+    duration("the grace period", ms, 1000)
 }
 
-fn duration(what: &str, ms: u64) -> Check {
+fn duration(what: &str, ms: u64, least_ms: u64) -> Check {
     match ms {
-        0..1000 => Err(format!("{what} must be at least `1s`")),
-        1000..=TIMEOUT_MS_MAX => Ok(()),
+        _ if ms < least_ms => Err(format!("{what} must be at least `{}`", crate::units::duration_text(least_ms))),
+        ..=TIMEOUT_MS_MAX => Ok(()),
         _ => Err(format!("{what} must be at most `7d`")),
     }
 }

@@ -1,32 +1,38 @@
 //! Durations and sizes: `1h30m`, `512MiB`. A number without a unit is rejected, because people disagree about what it
 //! means.
 
-/// Parses a duration, such as `90s`, `10m`, `1h30m` or `2d`, to milliseconds.
+/// Parses a duration, such as `90s`, `1h30m`, `2d`, `0.3s` or `250ms`, to the nearest millisecond.
 pub fn duration_ms(text: &str) -> Result<u64, String> {
-    const UNITS: [(char, u64); 4] = [('d', 86_400_000), ('h', 3_600_000), ('m', 60_000), ('s', 1000)];
+    const UNITS: [(&str, u64); 5] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000), ("ms", 1)];
+    let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
     let mut total: u64 = 0;
     let mut units = UNITS.iter();
     let mut rest = text;
     while !rest.is_empty() {
-        let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
-        let (number, tail) = rest.split_at(digits);
-        let Some(unit) = tail.chars().next() else {
-            let unused = units.rev().take(3).map(|(letter, _)| format!("`{text}{letter}`"));
-            let examples = one_of(unused).unwrap_or_else(|| "`1h30m`".to_owned());
+        let (number, tail) = rest.split_at(rest.find(|c| !is_numeric(c)).unwrap_or(rest.len()));
+        let (unit, tail) = tail.split_at(tail.find(is_numeric).unwrap_or(tail.len()));
+        let (whole, fraction) = number.split_once('.').unwrap_or((number, "0"));
+        let is_fraction = !fraction.is_empty() && !fraction.contains('.');
+        let Some(whole) = whole.parse::<u64>().ok().filter(|_| is_fraction) else {
+            return Err(format!("`{text}` is not a duration: write numbers with units, for example `1h30m` or `0.5s`"));
+        };
+        if unit.is_empty() {
+            let usual = units.rev().filter(|(name, _)| *name != "ms").take(3);
+            let examples =
+                one_of(usual.map(|(name, _)| format!("`{text}{name}`"))).unwrap_or_else(|| "`1h30m`".to_owned());
             return Err(format!("`{text}` has no unit at the end: write for example {examples}"));
-        };
-        let Ok(number) = number.parse::<u64>() else {
-            return Err(format!("`{text}` is not a duration: write whole numbers with units, for example `1h30m`"));
-        };
+        }
         // The iterator only moves on to smaller units, so none comes twice or in the wrong order.
-        let Some((_, ms)) = units.find(|(letter, _)| *letter == unit) else {
+        let Some((_, ms)) = units.find(|(name, _)| *name == unit) else {
             return Err(format!(
-                "`{text}` is not a duration: the units are d, h, m and s, in this order, for example `1h30m`"
+                "`{text}` is not a duration: the units are d, h, m, s and ms, in this order, for example `1h30m`"
             ));
         };
-        let part = number.checked_mul(*ms);
+        // Long multiplication from the last digit on, in tenths of a millisecond, is exact for any number of digits.
+        let tenths = fraction.bytes().rev().fold(0, |carry, digit| u64::from(digit - b'0') * ms + carry / 10);
+        let part = whole.checked_mul(*ms).and_then(|part| part.checked_add((tenths + 5) / 10));
         total = part.and_then(|part| total.checked_add(part)).ok_or_else(|| format!("`{text}` is too long"))?;
-        rest = &tail[unit.len_utf8()..];
+        rest = tail;
     }
     if text.is_empty() {
         return Err("the duration is empty: write for example `10m`".to_owned());
@@ -89,9 +95,9 @@ pub(super) fn whole<T: std::str::FromStr>(key: &str, text: &str) -> Result<T, St
 /// Formats milliseconds for people, such as `1h30m`.
 pub fn duration_text(ms: u64) -> String {
     let seconds = ms / 1000;
-    let parts = [(seconds / 3600, "h"), (seconds / 60 % 60, "m"), (seconds % 60, "s")];
+    let parts = [(seconds / 3600, "h"), (seconds / 60 % 60, "m"), (seconds % 60, "s"), (ms % 1000, "ms")];
     let parts: Vec<_> = parts.iter().filter(|(n, _)| *n > 0).map(|(n, unit)| format!("{n}{unit}")).collect();
-    if parts.is_empty() { format!("{ms}ms") } else { parts.concat() }
+    if parts.is_empty() { "0ms".to_owned() } else { parts.concat() }
 }
 
 #[cfg(test)]
@@ -103,7 +109,12 @@ mod tests {
         for (text, seconds) in [("90s", 90), ("10m", 600), ("1h30m", 5400), ("2d", 172_800), ("1d1h1m1s", 90_061)] {
             assert_eq!(duration_ms(text), Ok(seconds * 1000), "{text}");
         }
-        for bad in ["", "90", "m", "1m1h", "1h1h", "1.5h", "-1s", "1 h", "5ms", "1w", "99999999999999d", "ü", "1ü"] {
+        let short = [("5ms", 5), ("0.3s", 300), ("0.30000000000000004s", 300), ("0.0005s", 1), ("0.00049s", 0)];
+        for (text, ms) in short.into_iter().chain([("2.0s", 2000), ("1.5h", 5_400_000), ("1m1s1ms", 61_001)]) {
+            assert_eq!((duration_ms(text), duration_ms(&duration_text(ms))), (Ok(ms), Ok(ms)), "{text}");
+        }
+        let numbers = [".5s", "1.s", "1.2.3s", "1e3s", "-1s", "99999999999999d"];
+        for bad in numbers.into_iter().chain(["", "90", "m", "1m1h", "1h1h", "1ms1s", "1 h", "1w", "ü", "1ü"]) {
             assert!(duration_ms(bad).is_err(), "{bad:?}");
         }
         assert!(duration_ms("90").unwrap_err().contains("`90s`"));

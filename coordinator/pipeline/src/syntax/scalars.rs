@@ -33,9 +33,10 @@ impl JsonSchema for DurationText {
     }
 
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        let parts = ["d", "h", "m", "s", "ms"].map(|unit| format!("([0-9]+([.][0-9]+)?{unit})?"));
         schemars::json_schema!({
             "type": "string",
-            "pattern": "^(?=[0-9])([0-9]+d)?([0-9]+h)?([0-9]+m)?([0-9]+s)?$",
+            "pattern": format!("^(?=[0-9]){}$", parts.concat()),
             "examples": ["90s", "10m", "1h30m"],
         })
     }

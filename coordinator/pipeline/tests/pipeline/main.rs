@@ -340,7 +340,7 @@ fn a_submitted_pipeline_is_validated() {
         ("`retry`", |p| p.steps[0].retry = Retry::times(11)),
         ("exit status 0", |p| p.steps[0].retry.on = vec![RetryOn::Exit(0)]),
         ("`1h`", |p| p.steps[0].retry.backoff_ms = 3_600_001),
-        ("`1s`", |p| p.steps[0].spec.timeout_ms = 0),
+        ("`1ms`", |p| p.steps[0].spec.timeout_ms = 0),
         ("cache key", |p| p.steps[1].cache_key = Some("k".to_owned())),
         ("absolute", |p| p.steps[0].spec.workdir = Some("src".to_owned())),
         ("variable", |p| drop(p.steps[0].spec.env.insert("A=B".to_owned(), String::new()))),

@@ -149,7 +149,7 @@ fn a_row_decides_its_limits() {
     let good = r#"{"t":90,"m":"2GiB","g":"2","c":0.5}"#;
     assert_eq!(limits(good), Ok(Some(RowLimits { resources, gpus: 2, timeout_ms: 90_000 })));
     for (from, to, says) in [
-        ("90", "0", "`timeout: ${{ row.t }}s`: `timeout` must be at least `1s`"),
+        ("90", "0", "`timeout: ${{ row.t }}s`: `timeout` must be at least `1ms`"),
         ("2GiB", "2GB", "is not a size"),
         ("\"2\"", "65", "`gpus` must be 0 to 64"),
         ("0.5", "\"NaN\"", "`cpus` must be 0.01"),
