@@ -4,9 +4,10 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use longshore_engine::EngineError;
+use longshore_engine::{EngineError, Unenforced};
 use longshore_protocol::EngineId;
 use longshore_protocol::broker::BrokerError;
+use longshore_protocol::observed::LimitHit;
 
 /// Why a worker cannot start, or must stop. Retrying does not help. Each error message tells the operator what to do.
 #[derive(Debug, thiserror::Error)]
@@ -61,6 +62,22 @@ pub enum WorkerError {
         bound: EngineId,
         /// The Engine that is responding.
         found: EngineId,
+    },
+    /// The operator has set a limit that the Engine cannot enforce.
+    #[error("{flag} has `{limit}`, and {cause}: {}; or remove the limit", cause.hint())]
+    UnenforcedLimit {
+        /// The flag that sets the limit.
+        flag: &'static str,
+        /// The limit and its value.
+        limit: LimitHit,
+        /// Why the limit would have no effect.
+        cause: Unenforced,
+    },
+    /// The Engine can no longer enforce a limit that it could enforce when the worker started.
+    #[error("since this worker started, {cause}: {}; or restart the worker to refuse that limit", cause.hint())]
+    LostLimit {
+        /// Why the limit would have no effect.
+        cause: Unenforced,
     },
     /// The Engine failed while the worker was starting.
     #[error(transparent)]

@@ -2,9 +2,12 @@
 
 use std::fs;
 
+use longshore_engine::{EngineInfo, Unenforced};
 use longshore_protocol::capacity::{Size, millicpus};
 use longshore_protocol::job::{Resources, StepSpec};
 use longshore_protocol::observed::{LimitHit, LimitKind};
+
+use crate::error::WorkerError;
 
 /// A step's default process limit is at least this number, or half of the kernel's maximum if that is less. Builds,
 /// browsers and JVMs have thousands of threads.
@@ -28,6 +31,8 @@ pub struct HostLimits {
     pub max: Limits,
     /// A container is killed only at this multiple of the memory that it asks for, or at the maximum.
     pub memory_headroom: Option<f64>,
+    /// The process limit for containers that get no other. Nobody has asked for it, so an Engine may lack it.
+    pub share_of_pids: Option<u32>,
 }
 
 impl Limits {
@@ -52,6 +57,14 @@ impl Limits {
         kinds.into_iter().filter_map(|kind| self.get(kind).zip(max.get(kind))).find(|(own, max)| own.value > max.value)
     }
 
+    /// Finds the first limit that an Engine would drop, and the cause.
+    fn unenforced(&self, engine: &EngineInfo) -> Option<(LimitHit, Unenforced)> {
+        // No container can use more CPUs than its host has.
+        let has_all_cpus = self.resources.cpus.zip(engine.cpus).is_some_and(|(own, all)| own >= f64::from(all));
+        let mut causes = engine.unenforced.iter().filter(|cause| !(has_all_cpus && **cause == Unenforced::Cpus));
+        causes.find_map(|cause| Some((self.get(cause.limit())?, *cause)))
+    }
+
     fn or(self, other: Self) -> Self {
         let Resources { memory_bytes, cpus, pids } = self.resources;
         let theirs = other.resources;
@@ -70,16 +83,41 @@ pub(crate) fn size_of(step: &StepSpec) -> Size {
     step.features.own_size.as_deref().copied().unwrap_or_else(|| Size::of(step))
 }
 
+/// If a step or one of its services has a limit that the Engine would drop, returns the cause and a hint.
+pub(crate) fn unenforced(step: &StepSpec, engine: &EngineInfo) -> Option<String> {
+    containers_of(step).find_map(|(who, limits)| {
+        let (limit, cause) = limits.unenforced(engine)?;
+        Some(format!("{who} has `{limit}`, and {cause}: {}, and restart the worker; or remove the limit", cause.hint()))
+    })
+}
+
+/// The limits of a step and of each of its services, with their names for a message.
+fn containers_of(step: &StepSpec) -> impl Iterator<Item = (String, Limits)> {
+    let of_service = |resources| Limits { resources, disk_bytes: None };
+    let services = step.features.services.iter();
+    let services = services.map(move |it| (format!("the service `{}`", it.name), of_service(it.resources)));
+    [("the step".to_owned(), Limits::of(step))].into_iter().chain(services)
+}
+
 impl HostLimits {
-    /// Unless the operator has set a process limit, divides three quarters of the kernel's maximum number of processes
-    /// among the slots.
+    /// Divides three quarters of the kernel's maximum number of processes among the slots.
     #[must_use]
     pub fn with_share_of_pids(mut self, slots: u32) -> Self {
         let read = |name| fs::read_to_string(format!("/proc/sys/kernel/{name}")).ok()?.trim().parse::<u32>().ok();
         let all = ["pid_max", "threads-max"].into_iter().filter_map(read).min();
-        let share = all.map(|all| (all / 4 * 3 / slots.max(1)).max(PIDS_MIN.min(all / 2)));
-        self.default.resources.pids = self.default.resources.pids.or(self.max.resources.pids).or(share);
+        self.share_of_pids = all.map(|all| (all / 4 * 3 / slots.max(1)).max(PIDS_MIN.min(all / 2)));
         self
+    }
+
+    /// Refuses an operator's limit that the Engine would drop, because every step would get that limit.
+    pub(crate) fn on_engine(self, engine: &EngineInfo) -> Result<Self, WorkerError> {
+        for (flag, limits) in [("--default-limits", self.default), ("--max-limits", self.max)] {
+            if let Some((limit, cause)) = limits.unenforced(engine) {
+                return Err(WorkerError::UnenforcedLimit { flag, limit, cause });
+            }
+        }
+        let share_of_pids = self.share_of_pids.filter(|_| !engine.unenforced.contains(&Unenforced::Pids));
+        Ok(Self { share_of_pids, ..self })
     }
 
     /// Fills in the limits that a step and its services have not set, and adds the headroom. Call this only once.
@@ -89,9 +127,11 @@ impl HostLimits {
         if step.features.sandbox.is_some() {
             step.resources.memory_bytes = step.resources.memory_bytes.or(self.max.resources.memory_bytes);
         }
+        let share =
+            Limits { resources: Resources { pids: self.share_of_pids, ..Resources::default() }, disk_bytes: None };
         let filled = |mut limits: Limits| {
             limits.resources.memory_bytes = limits.resources.memory_bytes.map(|bytes| self.with_headroom(bytes));
-            limits.or(self.default).or(self.max)
+            limits.or(self.default).or(self.max).or(share)
         };
         Limits { resources: step.resources, disk_bytes: step.features.disk_bytes } = filled(Limits::of(step));
         for service in &mut step.features.services {
@@ -114,11 +154,7 @@ impl HostLimits {
 
     /// If a step or one of its services asks for more than the maximum, returns a message for the step's author.
     pub(crate) fn excess(&self, step: &StepSpec) -> Option<String> {
-        let of_service = |resources| Limits { resources, disk_bytes: None };
-        let services =
-            step.features.services.iter().map(|it| (format!("the service `{}`", it.name), of_service(it.resources)));
-        let mut all = [("the step".to_owned(), Limits::of(step))].into_iter().chain(services);
-        all.find_map(|(who, limits)| {
+        containers_of(step).find_map(|(who, limits)| {
             let (own, max) = limits.above(&self.max)?;
             Some(format!("{who} has `{own}`, and this host allows at most `{max}` (--max-limits)"))
         })

@@ -64,8 +64,8 @@ impl GuardArgs {
         // as many. A runtime such as gVisor uses two host tasks for each process in the container, plus some tasks for
         // itself.
         let shares = config.slots.saturating_mul(if runtime.is_some() { 3 } else { 1 });
-        let limits = HostLimits { default, max, memory_headroom: self.memory_headroom }.with_share_of_pids(shares);
-        Ok(Config { limits, egress, runtime, ..config })
+        let limits = HostLimits { default, max, memory_headroom: self.memory_headroom, share_of_pids: None };
+        Ok(Config { limits: limits.with_share_of_pids(shares), egress, runtime, ..config })
     }
 }
 

@@ -111,6 +111,7 @@ impl Host for FakeEngine {
             cpus: Some(CPUS),
             memory_bytes: Some(MEMORY_BYTES),
             gvisor_by_default: None,
+            unenforced: Vec::new(),
         })
     }
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use longshore_protocol::{EngineId, WorkerId};
 
-use crate::EngineError;
 use crate::layers::DiskUsage;
+use crate::{EngineError, Unenforced};
 
 /// Describes the Engine, and sets it up for a worker.
 pub trait Host {
@@ -129,4 +129,6 @@ pub struct EngineInfo {
     pub memory_bytes: Option<u64>,
     /// The name of the Engine's default runtime, if that runtime is gVisor.
     pub gvisor_by_default: Option<String>,
+    /// The limits that the Engine cannot enforce.
+    pub unenforced: Vec<Unenforced>,
 }

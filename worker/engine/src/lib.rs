@@ -26,6 +26,7 @@ pub mod scratch;
 mod services;
 mod shell;
 mod snapshots;
+mod unenforced;
 
 pub use longshore_supervisor::extraction::{Extract, Extracted};
 pub use longshore_supervisor::wire::{CacheMount, Hit, PROXY_PORT, Secret};
@@ -52,6 +53,7 @@ pub use self::sandboxes::{Calls, Sandboxes, read_frame};
 pub use self::services::{Probed, ServiceExit, Services};
 pub use self::shell::{Shell, Shells};
 pub use self::snapshots::Snapshots;
+pub use self::unenforced::Unenforced;
 
 /// The complete interface to a container Engine. It combines the following traits:
 ///

@@ -87,7 +87,7 @@ enum ProbeError {
     Away(EngineError),
     /// The Engine has a new id, and became unreachable before the worker could tell whether it is the same Engine.
     Unrecognized(EngineError),
-    /// Another Engine answers, or the state directory cannot be used: the worker must stop.
+    /// Another Engine or a less capable one answers, or the state directory cannot be used: the worker must stop.
     OtherEngine(WorkerError),
 }
 
@@ -101,6 +101,10 @@ async fn probe<E: Engine>(context: &Context<E>, known: &mut EngineId) -> Result<
             error => ProbeError::OtherEngine(error),
         })?;
         *known = info.id;
+    }
+    // Steps are checked against what the Engine could enforce when the worker started.
+    if let Some(cause) = info.unenforced.into_iter().find(|cause| !context.engine_info.unenforced.contains(cause)) {
+        return Err(ProbeError::OtherEngine(WorkerError::LostLimit { cause }));
     }
     Ok(())
 }

@@ -91,6 +91,7 @@ impl<E: Engine> Worker<E> {
         // Otherwise containers would get no supervisor, and snapshots would silently lack the files that their steps
         // wrote.
         config.runtime = config.runtime.or_else(|| info.gvisor_by_default.clone());
+        config.limits = config.limits.on_engine(&info)?;
         probe::check_identity(&disk, &engine, &info.id).await?;
         let given = config.worker_id.clone();
         let starts_before = config.starts_before;

@@ -1,9 +1,9 @@
-//! Checks the Docker Engine's version and storage driver, and tests that it can run commands.
+//! Checks the Docker Engine's version, storage driver and limits, and tests that it can run commands.
 
 use std::time::Duration;
 
 use longshore_engine::prelude::*;
-use longshore_engine::{EngineError, EngineInfo, ExecMode, WorkerSetup};
+use longshore_engine::{EngineError, EngineInfo, ExecMode, Unenforced, WorkerSetup};
 use longshore_protocol::RunId;
 use longshore_worker_docker::{DockerEngine, sees_layers};
 
@@ -26,6 +26,7 @@ pub(super) async fn check(address: Option<&str>) -> Vec<Check> {
     match find_engine(address).await {
         Ok(FoundEngine { engine, info }) => {
             let mut checks = vec![version(&info), storage_driver(&info)];
+            checks.extend(limits(&info));
             checks.extend(containers(&engine).await);
             checks.push(siblings(&info));
             checks
@@ -55,6 +56,23 @@ fn storage_driver(info: &EngineInfo) -> Check {
     }
     Check::new("storage driver", CheckState::Warning, format!("{driver}: snapshots may be slow or large"))
         .hint("use overlay2 if the kernel supports it")
+}
+
+/// Has a warning for each limit that the Engine cannot enforce.
+fn limits(info: &EngineInfo) -> Vec<Check> {
+    let name = "limits";
+    if info.unenforced.is_empty() {
+        return vec![Check::new(name, CheckState::Ok, "the Engine enforces `memory`, `cpus` and `pids`")];
+    }
+    let warning = |cause: &Unenforced| {
+        let refused = match cause {
+            Unenforced::Memory | Unenforced::Swap => "steps with that limit and all sandboxes are refused",
+            Unenforced::Cpus => "steps and sandboxes with that limit are refused",
+            Unenforced::Pids => "steps with that limit are refused, and others can start any number of processes",
+        };
+        Check::new(name, CheckState::Warning, format!("{cause}; {refused}")).hint(cause.hint())
+    };
+    info.unenforced.iter().map(warning).collect()
 }
 
 /// Checks whether a worker that runs as this user can reuse containers between steps that start from the same files

@@ -4,6 +4,7 @@ use longshore_engine::layers::DiskUsage;
 use longshore_engine::{EngineError, EngineInfo, ExecMode, Host, WorkerSetup};
 use longshore_protocol::{EngineId, WorkerId};
 
+use super::unenforced;
 use crate::api::{QUESTION, identity_of};
 use crate::{DockerEngine, recovery, setup, traces};
 
@@ -20,6 +21,7 @@ impl Host for DockerEngine {
             [name].into_iter().chain(path).any(|text| text.contains("runsc") || text.contains("gvisor"))
         };
         Ok(EngineInfo {
+            unenforced: unenforced::of(&info, || std::fs::read_to_string("/proc/meminfo").unwrap_or_default()),
             gvisor_by_default: info.default_runtime.filter(is_gvisor),
             id: EngineId::from(info.id.unwrap_or_default()),
             version: info.server_version.unwrap_or_default(),

@@ -7,3 +7,4 @@ mod host;
 mod images;
 mod sandboxes;
 mod snapshots;
+mod unenforced;

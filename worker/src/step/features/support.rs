@@ -7,13 +7,18 @@ use longshore_protocol::job::{Base, Job, Network, StepSpec};
 use longshore_protocol::policy::StartImage;
 use longshore_protocol::{DEFAULT_TENANT, InfraStage, SnapshotId};
 
+use crate::limits;
 use crate::remote::pass::Pass;
 use crate::state::context::Context;
 use crate::step::task::End;
 
-/// P28: checks that this worker has the GPUs and capabilities that the job needs. The job might have been queued for a
-/// newer version of the worker, which this one has replaced.
+/// P28: checks that this worker has the GPUs and capabilities that the job needs, and can enforce its limits. The job
+/// might have been queued for a newer version of the worker, which this one has replaced. The outcome is `infra`,
+/// because another host may be able to run the job.
 pub(super) fn check_needs<E: Engine>(context: &Context<E>, job: &Job) -> Result<(), End> {
+    if let Some(reason) = unenforced_limit(context, &job.spec) {
+        return Err(End::infra(InfraStage::Prepare, reason));
+    }
     let needs = job.spec.features.shape.gpus;
     let has = context.admission.capacity.gpus;
     if needs > has {
@@ -28,6 +33,10 @@ pub(super) fn check_needs<E: Engine>(context: &Context<E>, job: &Job) -> Result<
         InfraStage::Prepare,
         format!("the pipeline has {lacking}, which worker {} does not know", context.id),
     ))
+}
+
+fn unenforced_limit<E: Engine>(context: &Context<E>, step: &StepSpec) -> Option<String> {
+    limits::unenforced(step, &context.engine_info).map(|reason| format!("on worker {}, {reason}", context.id))
 }
 
 pub(super) async fn check_allowed<E: Engine>(context: &Context<E>, job: &Job) -> Result<(), End> {
@@ -57,7 +66,10 @@ pub(crate) async fn refusal<E: Engine>(
         Some(format!("worker {} runs steps under {runtime}, where {what}", context.id))
     };
     let reason = breach().map(|breach| breach.message).or_else(|| names_a_snapshot(tenant, step, image));
-    reason.or_else(|| context.config.limits.excess(step)).or_else(under_runtime)
+    reason
+        .or_else(|| context.config.limits.excess(step))
+        .or_else(|| unenforced_limit(context, step))
+        .or_else(under_runtime)
 }
 
 /// Refuses a step that uses a snapshot's name as an image. The snapshot could belong to another tenant, and the Engine
