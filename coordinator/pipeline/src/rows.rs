@@ -215,6 +215,10 @@ pub struct RowLine {
     pub number: u64,
     /// The row's key.
     pub key: String,
+    /// How many earlier rows of the source have exactly the same data. Counted only for rows without keys of their own.
+    /// Added in format 13.
+    #[serde(default)]
+    pub equal_before: u32,
     /// The row's data, as a JSON object.
     pub row: Box<serde_json::value::RawValue>,
 }

@@ -55,6 +55,9 @@ pub struct StoredRow {
     /// message. Added in format 12.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file: Option<OutputFiles>,
+    /// How many earlier rows of the source have exactly the same data. Added in format 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub equal_before: u32,
     /// Where the row's line begins.
     pub offset: u64,
     /// Where the next row's line begins.

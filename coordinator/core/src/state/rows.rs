@@ -63,6 +63,8 @@ pub(crate) struct OpenRow {
     pub(crate) row: Row,
     /// The file that holds the whole row. Set only for a large row, of which `row` holds just a part.
     pub(crate) file: Option<OutputFiles>,
+    /// How many earlier rows have exactly the same data.
+    equal_before: u32,
     /// Where the row's line begins, and where the next line begins.
     pub(crate) offset: u64,
     pub(crate) end: u64,
@@ -287,9 +289,17 @@ impl Run {
 
 impl OpenRow {
     pub(crate) fn stored(&self) -> StoredRow {
-        let Self { id, row, file, offset, end, .. } = self;
+        let Self { id, row, file, equal_before, offset, end, .. } = self;
         let Row { key, json, .. } = row.clone();
-        StoredRow { number: id.number, key, json, file: file.clone(), offset: *offset, end: *end }
+        StoredRow {
+            number: id.number,
+            key,
+            json,
+            file: file.clone(),
+            equal_before: *equal_before,
+            offset: *offset,
+            end: *end,
+        }
     }
 
     fn new(opened: &OpenedRow, for_each: &ForEach) -> Self {
@@ -299,6 +309,7 @@ impl OpenRow {
             id: opened.id(),
             row: Row { key: row.key.clone(), repeat: *repeat, json: row.json.clone(), from_snapshot: false },
             file: row.file.clone(),
+            equal_before: row.equal_before,
             offset: row.offset,
             end: row.end,
             fields: short_fields(&row.json),
@@ -306,6 +317,9 @@ impl OpenRow {
             // separately instead of sharing a cached result, just as repeats do.
             hash: if for_each.layout.samples {
                 hash_of(&(content, repeat, &row.key))
+            } else if row.equal_before > 0 {
+                // A prompt that is repeated in the data set gets a draw of its own each time.
+                hash_of(&(content, repeat, row.equal_before))
             } else {
                 hash_of(&(content, repeat))
             },

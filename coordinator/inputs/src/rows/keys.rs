@@ -20,6 +20,17 @@ pub fn task_of(sample: &str) -> &str {
     sample.rsplit_once(SAMPLE_SIGN).map_or(sample, |(task, _)| task)
 }
 
+/// Counts the rows that have the same data, so that each gets its own cached result.
+#[derive(Default)]
+pub(super) struct EqualRows(HashMap<Digest, u32>);
+
+impl EqualRows {
+    /// Registers a row, and returns how many equal rows came before it.
+    pub(super) fn add(&mut self, row: &str) -> u32 {
+        *self.0.entry(digest(row)).and_modify(|before| *before += 1).or_default()
+    }
+}
+
 /// The row keys that have been seen so far.
 pub(super) enum Keys {
     /// Maps each key's digest to the line or number of its row.

@@ -22,7 +22,8 @@ pub async fn for_core(
     used_paths: &BTreeSet<Vec<String>>,
 ) -> Result<StoredRow, BlobError> {
     let json = String::from(Box::<str>::from(line.row));
-    let mut row = StoredRow { number: line.number, key: line.key, json, file: None, offset, end };
+    let equal_before = line.equal_before;
+    let mut row = StoredRow { number: line.number, key: line.key, json, file: None, equal_before, offset, end };
     if row.json.len() <= ROW_BYTES_MAX {
         return Ok(row);
     }

@@ -10,7 +10,7 @@
 //! 5. [`stored`] reads a part of such a blob, and [`large`] gives a large row a blob of its own.
 //!
 //! The submitter does the first four steps for its own files. The coordinator does them when it [prepares](prepare())
-//! other sources. Only a hash of each row's key stays in memory, so memory does not grow with the size of a file,
+//! other sources. Only a hash of each row stays in memory, so memory does not grow with the size of the rows,
 //! unless the file is a single JSON object.
 
 mod blob_file;

@@ -7,14 +7,14 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-use longshore_pipeline::{Blob, ForEach, NonFinite, ROWS_MAX, RowData};
+use longshore_pipeline::{Blob, ForEach, NonFinite, ROWS_MAX, RowData, RowSource};
 use longshore_protocol::features::ROW_BYTES_MAX;
 use serde_json::Value;
 
 use super::blob_file::BlobFile;
 use super::error::{RowsError, WHOLE_ROW_BYTES_MAX, listed};
 use super::fields::{Fields, with_field};
-use super::keys::{Digest, Keys, digest, task_of};
+use super::keys::{Digest, EqualRows, Keys, digest, task_of};
 use super::room::Room;
 
 /// The finished blobs of rows. They are in anonymous files, so that nothing is left if this process is killed.
@@ -35,6 +35,7 @@ pub(super) struct Writer<'a> {
     number: u64,
     count: u64,
     keys: Keys,
+    equal_rows: EqualRows,
     /// Whether error messages refer to an earlier row by its line in the file, instead of by its row number.
     has_lines: bool,
     /// Maps each key in `only_keys` to whether a row with that key has been seen.
@@ -66,6 +67,7 @@ impl<'a> Writer<'a> {
             number: 0,
             count: 0,
             keys: Keys::new(for_each.layout.samples),
+            equal_rows: EqualRows::default(),
             has_lines: true,
             unseen: named.len(),
             named,
@@ -147,6 +149,10 @@ impl<'a> Writer<'a> {
             return Err(RowsError::too_large(line));
         }
         let (key, image) = self.check(line, name, &row).map_err(wrong)?;
+        // Rows with keys, and the rows of a range, already differ in their cache keys.
+        let is_range = matches!(self.for_each.source, RowSource::Range { .. });
+        let may_be_equal = name.is_none() && self.for_each.key.is_none() && !is_range;
+        let equal_before = if may_be_equal { self.equal_rows.add(&row) } else { 0 };
         if !self.is_named(&key) || self.for_each.limit.is_some_and(|limit| self.count >= limit) {
             return Ok(());
         }
@@ -159,7 +165,8 @@ impl<'a> Writer<'a> {
             self.places.push((*self.images.entry(image).or_insert(next), self.lines.bytes()));
         }
         // Write the JSON of a `RowLine` directly, to avoid parsing the row again.
-        let opening = format!("{{\"number\":{},\"key\":{},\"row\":", self.number, Value::from(key));
+        let equal = if equal_before > 0 { format!("\"equal_before\":{equal_before},") } else { String::new() };
+        let opening = format!("{{\"number\":{},\"key\":{},{equal}\"row\":", self.number, Value::from(key));
         let parts = [&*opening, &row, "}\n"];
         let bytes = parts.iter().map(|part| part.len() as u64).sum();
         self.room.take(bytes, self.lines.bytes() + bytes).map_err(wrong)?;

@@ -21,7 +21,15 @@ impl RowStore {
     /// Each line has one byte.
     fn row(&self, number: u64) -> StoredRow {
         let json = self.edited.get(&number).cloned().unwrap_or_else(|| format!(r#"{{"n":{number}}}"#));
-        StoredRow { number, key: number.to_string(), json, file: None, offset: number - 1, end: number }
+        StoredRow {
+            number,
+            key: number.to_string(),
+            json,
+            file: None,
+            equal_before: 0,
+            offset: number - 1,
+            end: number,
+        }
     }
 
     pub(super) fn answer(&mut self, run: RunId, question: &RowsQuestion) -> RowsAnswer {
