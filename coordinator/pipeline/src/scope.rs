@@ -234,17 +234,14 @@ impl<'a> Scope<'a> {
     /// Renders the command, if it was deferred, and the deferred environment variables. The results are checked
     /// together with the rest of `spec`.
     pub fn command_and_env(&self, spec: &StepSpec) -> Result<(Option<Command>, IndexMap<String, String>), String> {
-        self.checked_command_and_env(spec).map_err(|reason| self.blame_unpassable(reason))
-    }
-
-    fn checked_command_and_env(&self, spec: &StepSpec) -> Result<(Option<Command>, IndexMap<String, String>), String> {
+        let unpassable = |reason| self.blame_unpassable(reason);
         let bytes = limits::text_bytes(spec);
         // Charge for the command and the environment, because each instance gets a copy of them.
         self.budget.spend(bytes / 4 + spec.env.len() * PER_ITEM)?;
         let mut room = ARGS_BYTES_MAX.saturating_sub(bytes);
         let mut render = |template: &Template| {
-            let text = self.render(template)?;
-            room = (room + template.to_string().len()).checked_sub(text.len()).ok_or_else(too_long)?;
+            let text = self.render(template).map_err(unpassable)?;
+            room = (room + template.to_string().len()).checked_sub(text.len()).ok_or_else(|| unpassable(too_long()))?;
             Ok::<_, String>(text)
         };
         let words = self.deferred.command.iter().map(&mut render).collect::<Result<Vec<_>, _>>()?;
@@ -252,11 +249,14 @@ impl<'a> Scope<'a> {
             Command::Script { shell, .. } => Command::Script { script: words.concat(), shell: shell.clone() },
             Command::Argv(_) => Command::Argv(words),
         });
-        command.as_ref().map_or(Ok(()), limits::command)?;
+        if let Some(command) = &command {
+            let is_passable = || command.argv().iter().all(|word| limits::arg("", word, 0).is_ok());
+            limits::command(command).map_err(|reason| if is_passable() { reason } else { unpassable(reason) })?;
+        }
         let mut env = IndexMap::new();
         for (name, template) in &self.deferred.env {
             let value = render(template)?;
-            limits::env_value(name, &value)?;
+            limits::env_value(name, &value).map_err(unpassable)?;
             env.insert(name.clone(), value);
         }
         Ok((command, env))
@@ -276,7 +276,7 @@ impl<'a> Scope<'a> {
     }
 
     /// The text that the pipeline itself has in a command was checked at submission. So if all expressions have a
-    /// result and the command is refused, the result with a zero byte or else the longest one is to blame.
+    /// result and an argument cannot be passed, the result with a zero byte or else the longest one is to blame.
     fn blame_unpassable(&self, reason: String) -> String {
         let Some((weight, code)) = self.heaviest.take().filter(|_| !self.has_failed.get()) else { return reason };
         self.blame_reads(&code);

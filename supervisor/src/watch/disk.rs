@@ -28,8 +28,13 @@ pub(super) struct Disk {
     places: Vec<Place>,
     /// Whether any check has found a disk on which writes fail.
     was_exhausted: bool,
-    /// The result of the last complete measurement.
+    /// The paths of the caches.
+    caches: Vec<String>,
+    /// The result of the last complete measurement, less the space that has become free since. So files that the
+    /// command has deleted do not count.
     measured: Written,
+    /// The part of `measured` that lies outside the caches.
+    own: Written,
     /// An upper bound on what the command has written.
     bound: Written,
     /// The measurement in progress, its start time, and the value of `bound` at that time.
@@ -51,13 +56,16 @@ struct Place {
 
 impl Disk {
     pub(super) fn begin(start: &StartCommand) -> Self {
-        let mounts = start.caches.iter().map(|cache| &cache.path).chain(&start.volumes).cloned();
+        let caches: Vec<_> = start.caches.iter().map(|cache| cache.path.clone()).collect();
+        let mounts = caches.iter().chain(&start.volumes).cloned();
         let mut disk = Self {
             limit: start.guards.disk_bytes,
             began: SystemTime::now(),
             places: ["/".to_owned()].into_iter().chain(mounts).filter_map(Place::at).collect(),
             was_exhausted: false,
+            caches,
             measured: Written::default(),
+            own: Written::default(),
             bound: Written::default(),
             measuring: None,
             not_before_ms: 0,
@@ -82,7 +90,7 @@ impl Disk {
     /// Checks the free disk space, and starts measuring the command's files if a measurement is due.
     pub(super) fn look(&mut self, now_ms: u64, hit: &mut Hit) {
         self.ask_disks();
-        self.note_filler(self.measured, hit);
+        self.note_filler(self.measured, self.own, hit);
         let Self { measured, bound, .. } = *self;
         let is_outdated = |place: &Place| {
             place.bytes.has_outdated(measured.bytes, bound.bytes)
@@ -92,7 +100,7 @@ impl Disk {
         let is_due =
             (may_be_over && now_ms >= self.not_before_ms) || (self.limit.is_some() && now_ms >= self.not_after_ms);
         if is_due && !self.is_measuring() {
-            self.measuring = Some((Measuring::since(self.began), now_ms, bound));
+            self.measuring = Some((Measuring::since(self.began, &self.caches), now_ms, bound));
         }
     }
 
@@ -104,10 +112,11 @@ impl Disk {
             written.bytes = written.bytes.max(bound_then.bytes);
         }
         hit.disk |= self.is_over(written);
-        self.note_filler(written, hit);
+        self.note_filler(written, measuring.own, hit);
         if is_done {
             let now_ms = clock::boot_ms();
             self.measured = written;
+            self.own = measuring.own;
             self.bound = written.plus(self.bound.minus(bound_then));
             self.not_before_ms = now_ms + (now_ms - began_ms);
             self.not_after_ms = now_ms + MEASURE_EVERY_MS.max(50 * (now_ms - began_ms));
@@ -127,14 +136,14 @@ impl Disk {
         if !hit.host_disk && !self.is_over(self.bound) {
             return;
         }
-        let mut measuring = Measuring::since(self.began);
-        if self.is_over(self.bound) || self.share_of_filler(self.bound).is_some() {
+        let mut measuring = Measuring::since(self.began, &self.caches);
+        if self.is_over(self.bound) || self.is_filled_by(self.bound) {
             let until_ms = clock::boot_ms() + LAST_MEASURING_MS_MAX;
             while !measuring.advance() && !self.is_over(measuring.written) && clock::boot_ms() < until_ms {}
         }
         hit.disk = self.is_over(measuring.written);
         if hit.host_disk {
-            hit.disk_share_ppm = hit.disk_share_ppm.max(self.share_of_filler(measuring.written).unwrap_or(0));
+            self.note_filler(measuring.written, measuring.own, hit);
         }
     }
 
@@ -142,16 +151,25 @@ impl Disk {
         self.limit.is_some_and(|limit| written.bytes > limit)
     }
 
-    fn note_filler(&self, written: Written, hit: &mut Hit) {
-        if let Some(share) = self.share_of_filler(written).filter(|_| !hit.disk) {
-            hit.host_disk = true;
-            hit.disk_share_ppm = hit.disk_share_ppm.max(share);
+    /// Records it if the command must be stopped for having `written` so much, with the share of its `own` files.
+    fn note_filler(&self, written: Written, own: Written, hit: &mut Hit) {
+        if hit.disk {
+            return;
+        }
+        for place in &self.places {
+            for (supply, all, own) in
+                [(&place.bytes, written.bytes, own.bytes), (&place.inodes, written.files, own.files)]
+            {
+                if supply.is_filled_by(all) {
+                    hit.host_disk = true;
+                    hit.disk_share_ppm = hit.disk_share_ppm.max(u32::try_from(supply.share(own)).unwrap_or(u32::MAX));
+                }
+            }
         }
     }
 
-    fn share_of_filler(&self, Written { bytes, files }: Written) -> Option<u32> {
-        let of_place = |place: &Place| place.bytes.share_of_filler(bytes).max(place.inodes.share_of_filler(files));
-        self.places.iter().filter_map(of_place).max()
+    fn is_filled_by(&self, Written { bytes, files }: Written) -> bool {
+        self.places.iter().any(|place| place.bytes.is_filled_by(bytes) || place.inodes.is_filled_by(files))
     }
 
     fn ask_disks(&mut self) {
@@ -162,6 +180,9 @@ impl Disk {
             place.inodes.set_left(disk.f_ffree);
             let before = std::mem::replace(&mut place.free, free_on(&disk));
             self.bound = self.bound.plus(before.minus(place.free));
+            let freed = place.free.minus(before);
+            self.measured = self.measured.minus(freed);
+            self.own = self.own.minus(freed);
             self.was_exhausted |= is_out_of_bytes(available, all) || is_out_of_inodes(disk.f_ffree, disk.f_files);
         }
     }

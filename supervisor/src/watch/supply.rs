@@ -44,15 +44,18 @@ impl Supply {
         if self.total == 0 { u64::MAX } else { self.left / self.kind.per_ms_max }
     }
 
-    /// If a command that has `taken` this much must be stopped, returns its share in millionths.
+    /// The share of the room that a command has if it has `taken` this much, in millionths.
+    pub(super) fn share(&self, taken: u64) -> u64 {
+        taken.saturating_mul(WHOLE_SHARE).checked_div(self.room).unwrap_or(0).min(WHOLE_SHARE)
+    }
+
+    /// Whether a command that has `taken` this much must be stopped.
     ///
     /// The larger a command's share, the earlier it is stopped: between twice the reserve and the reserve itself. So
     /// the command that has taken most goes first, and its neighbours can use the space that this frees.
-    pub(super) fn share_of_filler(&self, taken: u64) -> Option<u32> {
-        let share = taken.saturating_mul(WHOLE_SHARE).checked_div(self.room)?.min(WHOLE_SHARE);
+    pub(super) fn is_filled_by(&self, taken: u64) -> bool {
         let reserve = (self.total / 50).min(self.kind.reserve_max);
-        let is_filler = taken > self.kind.filler_min && self.left < reserve + reserve * share / WHOLE_SHARE;
-        u32::try_from(share).ok().filter(|_| is_filler)
+        taken > self.kind.filler_min && self.left < reserve + reserve * self.share(taken) / WHOLE_SHARE
     }
 
     /// Whether a command's files should be measured again, if it had taken `measured` and has now taken at most
@@ -60,7 +63,7 @@ impl Supply {
     /// quarter of the rest has gone takes few measurements even for a large disk.
     pub(super) fn has_outdated(&self, measured: u64, bound: u64) -> bool {
         let has_dropped = self.total > 0 && bound.saturating_sub(measured) > self.left / 4;
-        (bound > self.kind.filler_min && has_dropped) || self.share_of_filler(bound).is_some()
+        (bound > self.kind.filler_min && has_dropped) || self.is_filled_by(bound)
     }
 }
 
@@ -79,22 +82,21 @@ mod tests {
     #[test]
     fn the_command_that_has_taken_most_is_stopped_first_and_before_the_reserve() {
         let low = disk(100 * GIB, 3 * GIB / 2);
-        assert_eq!(low.share_of_filler(90 * GIB), Some(900_000));
-        assert_eq!(low.share_of_filler(8 * GIB), None);
-        assert_eq!(disk(100 * GIB, 3 * GIB).share_of_filler(97 * GIB), None);
+        assert!(low.is_filled_by(90 * GIB) && !low.is_filled_by(8 * GIB));
+        assert!(!disk(100 * GIB, 3 * GIB).is_filled_by(97 * GIB));
     }
 
     #[test]
     fn a_disk_that_others_have_filled_gives_a_small_share() {
         let low = disk(GIB + GIB / 2, GIB / 2);
-        assert_eq!(low.share_of_filler(GIB), Some(20_000));
-        assert_eq!(low.share_of_filler(GIB / 8), None);
+        assert!(low.is_filled_by(GIB) && !low.is_filled_by(GIB / 8));
+        assert_eq!(low.share(GIB), 20_000);
     }
 
     #[test]
     fn a_file_system_without_inodes_never_runs_out() {
         let none = Supply::new(INODES, 0, 0);
-        assert_eq!((none.share_of_filler(1 << 20), none.ms_until_empty()), (None, u64::MAX));
+        assert_eq!((none.is_filled_by(1 << 20), none.ms_until_empty()), (false, u64::MAX));
         assert!(!none.has_outdated(0, 1 << 20));
     }
 }

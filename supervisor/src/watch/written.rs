@@ -50,21 +50,32 @@ pub(super) struct Measuring {
     open: Vec<Dir>,
     /// What has been counted so far.
     pub(super) written: Written,
+    /// The part of `written` that lies outside the caches, which other commands write to as well.
+    pub(super) own: Written,
+    /// The device and inode of each cache.
+    caches: Vec<(u64, u64)>,
+    /// While a cache is being read, how many directories are open above it.
+    above_cache: Option<usize>,
     /// Whether a directory was left out: each level of a tree needs a descriptor, and this process can run out of them.
     pub(super) is_partial: bool,
 }
 
 impl Measuring {
-    pub(super) fn since(moment: SystemTime) -> Self {
+    pub(super) fn since(moment: SystemTime, caches: &[String]) -> Self {
         let since = moment.duration_since(UNIX_EPOCH).unwrap_or_default();
         let written = Written { bytes: deleted_but_open(), files: 0 };
         let root = enter(rustix::fs::CWD, &c"/".into());
-        Self { since, is_partial: root.is_err(), open: root.into_iter().flatten().collect(), written }
+        let is_partial = root.is_err();
+        let caches = caches.iter().filter_map(|path| fs::metadata(path).ok()).map(|it| (it.dev(), it.ino())).collect();
+        let open = root.into_iter().flatten().collect();
+        Self { since, open, written, own: written, caches, above_cache: None, is_partial }
     }
 
     /// Counts the next batch of files. Returns true once all files have been counted.
     pub(super) fn advance(&mut self) -> bool {
         for _ in 0..FILES_AT_ONCE {
+            let depth = self.open.len();
+            self.above_cache.take_if(|above| depth <= *above);
             let Some(dir) = self.open.last_mut() else { break };
             let Some(Ok(entry)) = dir.read() else {
                 self.open.pop();
@@ -77,8 +88,15 @@ impl Measuring {
             let changed = Duration::new(whole(stat.st_ctime), u32::try_from(stat.st_ctime_nsec).unwrap_or(0));
             if changed > self.since {
                 let names = if is_dir { 1 } else { whole(stat.st_nlink).max(1) };
-                self.written.bytes += (whole(stat.st_blocks) * 512).div_ceil(names).max(FILE_BYTES_MIN);
-                self.written.files += 1;
+                let file =
+                    Written { bytes: (whole(stat.st_blocks) * 512).div_ceil(names).max(FILE_BYTES_MIN), files: 1 };
+                self.written = self.written.plus(file);
+                if self.above_cache.is_none() {
+                    self.own = self.own.plus(file);
+                }
+            }
+            if self.caches.contains(&(whole(stat.st_dev), whole(stat.st_ino))) {
+                self.above_cache.get_or_insert(depth);
             }
             match is_dir.then(|| enter(parent, &name)) {
                 Some(Ok(below)) => self.open.extend(below),

@@ -67,8 +67,8 @@ pub struct Hit {
     /// The host's disk ran low. If `killed` is set, the command was killed for having written a lot to a nearly full
     /// disk. Otherwise, the disk ran out of space or inodes at some point while the command ran.
     pub host_disk: bool,
-    /// With `host_disk`: how much of the space or inodes that were free at its start the command has used, in
-    /// millionths. It is zero if the command has written too little to be measured.
+    /// With `host_disk`: how much of the space or inodes that were free at its start the command has used outside
+    /// its caches, in millionths. It is zero if the command has written too little to be measured.
     pub disk_share_ppm: u32,
     /// The supervisor killed the command because of `pids`, `disk` or `host_disk`.
     pub killed: bool,

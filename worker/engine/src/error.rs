@@ -229,10 +229,26 @@ impl EngineError {
             | Self::CannotStart { .. }
             | Self::BuildFailed { .. }
             | Self::ReservedNames { .. }
-            | Self::BlockingTable { .. }
-            | Self::Refused { .. } => false,
+            | Self::BlockingTable { .. } => false,
+            Self::Refused { reason, .. } => ends_with_host_error(reason),
         }
     }
+}
+
+/// Whether a message ends with the kernel's text for an error of the host's disk or resources. The text is not looked
+/// for elsewhere in the message, where it could be part of a file's name.
+fn ends_with_host_error(message: &str) -> bool {
+    const TEXTS: [&str; 6] = [
+        "input/output error",
+        "read-only file system",
+        "structure needs cleaning",
+        "too many open files",
+        "too many open files in system",
+        "cannot allocate memory",
+    ];
+    let message = message.to_ascii_lowercase();
+    let message = message.rsplit_once(" (os error ").map_or(&*message, |(before, _)| before);
+    TEXTS.iter().any(|text| message.trim_end().trim_end_matches(": unknown").ends_with(text))
 }
 
 impl From<InjectError> for EngineError {

@@ -21,7 +21,7 @@ use super::control;
 use super::task::{End, Evidence, Task};
 use crate::state::context::Context;
 
-/// An Engine that takes longer than this to describe itself is not well.
+/// An Engine that takes longer than this to describe itself counts as down.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
 /// Applies the rule to an attempt that has ended. `was_interrupted` says that the worker has restarted during it.
@@ -33,9 +33,9 @@ pub(super) async fn decide<E: Engine>(context: &Context<E>, task: &mut Task, end
         _ => return end,
     };
     // A step is admitted just before it gets its files. What goes wrong earlier has nothing to do with them.
-    let has_met_files = task.started || task.room.is_some();
+    let got_its_files = task.started || task.room.is_some();
     let is_suspect = end.evidence == Evidence::AgainstCommand
-        || (has_met_files && !was_interrupted && !Box::pin(lies_elsewhere(context, task, &end)).await);
+        || (got_its_files && !was_interrupted && !Box::pin(lies_elsewhere(context, task, &end)).await);
     if !is_suspect {
         return end;
     }

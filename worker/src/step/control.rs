@@ -37,6 +37,8 @@ pub(super) async fn start<E: Engine>(context: &Context<E>, task: &mut Task, cont
     }
     let mut command: CommandSpec = features::command_of(context, task);
     command.provided.only_starts = true;
+    // A program that does not run needs no locks, which other rows may hold.
+    command.provided.caches.clear();
     let started = context.engine.start(task.workspace.container(), &command).await;
     started.map(drop).map_err(|error| End::of_engine(InfraStage::Exec, &error))
 }

@@ -226,7 +226,7 @@ async fn follow<E: Engine>(
         Box::pin(sandbox.close(task)).await;
     }
     limits::report_output(task).await;
-    let end = limits::report(context, task, hit, end_of(context, ended, timeout)).await;
+    let end = limits::report(task, hit, end_of(context, ended, timeout)).await;
     let peak_bytes = exit.and_then(|exit| exit.usage?.peak_memory_bytes);
     let end = limits::unless_host_lacked_memory(context, task, hit, peak_bytes, end);
     let end = Box::pin(limits::unless_disk_was_full(context, task, hit, end)).await;

@@ -10,8 +10,12 @@ use crate::fleet::Fleet;
 use crate::parking::passed_parent;
 use crate::rows::row;
 
+fn refused(reason: &str) -> EngineError {
+    EngineError::Refused { operation: "commit", status: 400, reason: reason.to_owned() }
+}
+
 fn unheard_of() -> EngineError {
-    EngineError::Refused { operation: "commit", status: 400, reason: "nobody has seen this error before".to_owned() }
+    refused("nobody has seen this error before")
 }
 
 fn outage() -> EngineError {
@@ -31,6 +35,8 @@ async fn p37_files_that_cannot_be_saved_fail_the_row_unless_the_fleet_shows_a_fa
         (vec![EngineError::TooLarge { reason: reason() }], true),
         (vec![EngineError::DiskFull { reason: reason() }], false),
         (vec![outage(), unheard_of()], false),
+        (vec![refused("write /layer.tar: input/output error")], false),
+        (vec![refused("lstat /input/output error/a: file name too long")], true),
     ];
     for (errors, is_rows) in cases {
         let mut fleet = Fleet::new().await;

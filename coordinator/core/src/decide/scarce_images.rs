@@ -5,12 +5,14 @@ use longshore_protocol::job::Base;
 
 use super::Core;
 use super::placement::{Beside, Placement};
+use crate::fleet::Copies;
 use crate::schedule::WorkerSlots;
 use crate::state::{AttemptKey, Run, StartSnapshot};
 
 impl Core {
     /// Narrows a placement to the hosts that have all of a step's scarce images (those that some host could not get).
-    /// The snapshot of a control counts as one. If no host has them all, the images are transferred to one host, one after the other.
+    /// The snapshot of a control counts as one. If no host has them all, the images are transferred to one host, one
+    /// after the other.
     pub(super) fn place_beside_images(&self, run: &Run, index: usize, mut placed: Placement) -> Placement {
         let pool = &run.planned(index).spec.pool;
         for (name, image) in run.scarce_images(index) {
@@ -32,7 +34,11 @@ impl Core {
         }
         match (&placed, run.control_snapshot(index)) {
             // P37: a control that cannot get its files is not made, and the row is not scored.
-            (Placement::Beside(beside), Some(files)) => self.place_among(run, index, beside, &files).unwrap_or(placed),
+            (Placement::Beside(beside), Some(files)) => {
+                let keeps_failing = self.fleet.transfers.get(&files.id).is_some_and(Copies::keeps_failing);
+                let narrowed = self.place_among(run, index, beside, &files);
+                narrowed.filter(|it| !keeps_failing || matches!(it, Placement::Beside(_))).unwrap_or(placed)
+            }
             _ => placed,
         }
     }

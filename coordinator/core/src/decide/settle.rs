@@ -123,6 +123,7 @@ impl Core {
         let attempt = step.last();
         let charged = step.charged;
         let outcome = step.attempts.last().and_then(AttemptState::outcome);
+        let is_infra = outcome.as_ref().is_some_and(Outcome::is_infra);
         let is_unscored = outcome.is_some_and(|outcome| outcome.cause() == Some(InfraCause::Unscored));
         match cause {
             RetryCause::Infra if is_unscored => self.config.backoff(execution, attempt, charged.infra + UNSCORED_FIRST),
@@ -138,7 +139,9 @@ impl Core {
                 let first = self.state.runs[&id].users_rule(index).map_or(0, |rule| rule.backoff_ms);
                 users_backoff(first, execution, attempt, charged.user + 1)
             }
-            // The step waits for a rebuild or for a free slot elsewhere, or has met no fault that time would mend.
+            // P37: a brief overload of the host must not fail both attempts.
+            RetryCause::Control if is_infra => self.config.backoff(execution, attempt, 1),
+            // The step waits for a rebuild or for a free slot elsewhere, or its error does not depend on time.
             RetryCause::Lineage | RetryCause::HandedBack | RetryCause::Control => 0,
         }
     }

@@ -19,7 +19,7 @@ use longshore_protocol::{ImageHash, Incarnation, SnapshotId, WorkerId};
 pub(crate) use self::image_hosts::{ImageHosts, Presence};
 pub(crate) use self::logs::{Logs, StoredNotice};
 pub(crate) use self::queues::Queues;
-pub(crate) use self::transfers::Transfers;
+pub(crate) use self::transfers::{Copies, Transfers};
 use super::journal::Millis;
 
 #[derive(Debug, Default)]

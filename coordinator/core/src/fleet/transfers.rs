@@ -84,7 +84,12 @@ impl Copies {
     /// Steps that arrive later try the transfer again.
     pub(crate) fn given_up(&self, tick: u64) -> Option<&str> {
         let (at, reason) = self.failed.as_ref()?;
-        (self.failures >= FAILURES_MAX && *at == tick).then_some(reason)
+        (self.keeps_failing() && *at == tick).then_some(reason)
+    }
+
+    /// Whether the snapshot's last few transfers have all failed.
+    pub(crate) fn keeps_failing(&self) -> bool {
+        self.failures >= FAILURES_MAX
     }
 }
 

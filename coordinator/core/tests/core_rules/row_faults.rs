@@ -75,3 +75,11 @@ fn p37_a_field_that_no_argument_can_hold_fails_its_row_alone() {
     batch.finish(run, |_| Outcome::Passed);
     assert_eq!(batch.verdicts(run, "s"), "fffp");
 }
+
+#[test]
+fn p37_a_mistyped_field_for_the_program_fails_no_row() {
+    let mut batch = Batch::new();
+    let command = r#"['${{ row.porgram | default("") }}', '${{ row.n }}']"#;
+    let run = batch.submit(&format!("- {{name: s, for_each: {{range: 1}}, command: {command}}} # no run: here"));
+    assert_eq!(batch.verdicts(run, "s"), "i");
+}

@@ -9,9 +9,12 @@ use crate::limits::Limits;
 use crate::state::context::Context;
 use crate::step::task::{End, Evidence, Task};
 
+/// A command that has taken a tenth of the free space is to blame for a full disk. Below that, others have filled it.
+const FILLER_SHARE_PPM: u32 = 100_000;
+
 /// Reports the limits that the command hit. The outcome changes only if the supervisor killed the command for exceeding
 /// a limit.
-pub(in crate::step) async fn report<E: Engine>(context: &Context<E>, task: &mut Task, hit: Hit, end: End) -> End {
+pub(in crate::step) async fn report(task: &mut Task, hit: Hit, end: End) -> End {
     let all = [
         (hit.memory, LimitKind::Memory, "a process was killed for lack of memory"),
         (hit.cpus, LimitKind::Cpus, "the command was slowed down"),
@@ -39,15 +42,13 @@ pub(in crate::step) async fn report<E: Engine>(context: &Context<E>, task: &mut 
     }
     match last.filter(|_| !hit.host_disk) {
         Some(reason) => End { outcome: Outcome::Error { reason }, ..end },
-        None => on_full_disk(context, hit, "the command had nearly filled its host's disk", end),
+        None => on_full_disk(hit, "the command had nearly filled its host's disk", end),
     }
 }
 
-/// The end of a command that a lack of disk space has stopped. The command has caused that if it took at least half of
-/// a slot's even share of the free space. If the host's steps fill its disk, one of them has taken that much.
-fn on_full_disk<E: Engine>(context: &Context<E>, hit: Hit, reason: &str, end: End) -> End {
-    let is_filler = hit.disk_share_ppm.saturating_mul(context.config.slots) >= 500_000;
-    let evidence = if is_filler { Evidence::AgainstCommand } else { Evidence::Outside };
+/// The end of a command that a lack of disk space has stopped.
+fn on_full_disk(hit: Hit, reason: &str, end: End) -> End {
+    let evidence = if hit.disk_share_ppm >= FILLER_SHARE_PPM { Evidence::AgainstCommand } else { Evidence::Outside };
     End { outcome: Outcome::infra(InfraStage::Exec, reason), evidence, ..end }
 }
 
@@ -87,7 +88,7 @@ pub(in crate::step) async fn unless_disk_was_full<E: Engine>(
     if !was_full {
         return end;
     }
-    on_full_disk(context, hit, "the command failed while its host's disk had no free bytes or inodes", end)
+    on_full_disk(hit, "the command failed while its host's disk had no free bytes or inodes", end)
 }
 
 /// Records that the command hit its output limit. The log already says how much output is missing.
