@@ -54,6 +54,9 @@ pub enum Capability {
     EquippedSandboxes,
     /// The worker gives a step its share of a list of tests. Since 0.4.0.
     Split,
+    /// The worker confines untrusted code in the ways that 0.5.0 has added, such as a sandbox's `cap_drop` and
+    /// `read_only`. Since 0.5.0.
+    Confinement,
     /// A capability from a later version. No worker of this version has it.
     #[serde(other)]
     Unknown,
@@ -80,6 +83,7 @@ impl Capability {
             Self::Push => "`push`",
             Self::EquippedSandboxes => "a sandbox with services, volumes, GPUs or an entrypoint",
             Self::Split => "`split`",
+            Self::Confinement => "a sandbox with `cap_drop` or `read_only`",
             Self::Unknown => "something of a later version",
         }
     }
@@ -210,7 +214,7 @@ mod tests {
         let own = Capabilities::of_this_version();
         assert_eq!(
             serde_json::to_string(&own).unwrap(),
-            r#"["transfers","features","chained_builds","rows","fresh","gpus","guards","sandboxes","reports","renamed_secrets","source_updates","pull","exchanged_layers","docker","push","equipped_sandboxes","split"]"#
+            r#"["transfers","features","chained_builds","rows","fresh","gpus","guards","sandboxes","reports","renamed_secrets","source_updates","pull","exchanged_layers","docker","push","equipped_sandboxes","split","confinement"]"#
         );
         assert!(own.covers(read(r#"["chained_builds"]"#)));
         assert!(!own.covers(read(r#"["chained_builds", "teleport"]"#)));

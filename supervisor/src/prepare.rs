@@ -4,6 +4,7 @@ use std::ffi::CString;
 use std::io;
 use std::path::Path;
 
+use longshore_supervisor::calls::UNSET;
 use longshore_supervisor::wire::{CannotStart, Fault, StartCommand};
 
 use crate::directory::{Directory, Owner};
@@ -27,7 +28,8 @@ pub(crate) fn prepare(start: &StartCommand) -> Result<ExecPlan, CannotStart> {
 
     let secrets = start.secrets.iter().filter(|secret| secret.file.is_none());
     let secrets = secrets.map(|secret| (secret.name.clone(), secret.value.clone()));
-    let env = environment(&start.env.iter().cloned().chain(secrets).collect::<Vec<_>>(), &identity.home);
+    let mut env = environment(&start.env.iter().cloned().chain(secrets).collect::<Vec<_>>(), &identity.home);
+    env.retain(|(_, value)| !(start.guards.sandbox && value == UNSET));
     let path = env.iter().find_map(|(name, value)| (name == "PATH").then_some(value.as_str())).unwrap_or_default();
     let searched = !program.contains('/');
     let programs = if searched { candidates(program, path) } else { vec![program.clone()] };
@@ -44,6 +46,7 @@ pub(crate) fn prepare(start: &StartCommand) -> Result<ExecPlan, CannotStart> {
         uid: identity.uid,
         gid: identity.gid,
         groups: identity.groups,
+        capabilities: start.guards.capabilities,
         has_terminal: false,
         keeps_orphans: false,
         only_starts: start.guards.only_starts,

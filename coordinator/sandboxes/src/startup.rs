@@ -32,15 +32,6 @@ const READY_TOOLS: &str = include_str!("scripts/ready-tools.sh");
 /// The tag by which clients find a container's own program among its processes.
 const TAG: &str = "entrypoint";
 
-/// Docker's defaults for a health check.
-const INTERVAL_MS: u64 = 30_000;
-const START_INTERVAL_MS: u64 = 5000;
-const TIMEOUT_MS: u64 = 30_000;
-const RETRIES: u64 = 3;
-
-/// A faster health check would only keep the coordinator busy.
-const INTERVAL_MS_MIN: u64 = 50;
-
 const TERMINAL: Size = Size { rows: 24, columns: 80 };
 
 /// The conditions that services have met. A service without a health check counts as healthy once it has started.
@@ -157,7 +148,10 @@ impl Sandboxes {
         let is_awaited = |condition| all.iter().any(|other| other.depends_on.contains(&(position, condition)));
         let of_image = self.program_of(&target).await?;
         let argv = startup.program.argv(&of_image);
-        let health = health_of(&startup.program.health, &of_image.health)
+        let health = startup
+            .program
+            .health
+            .completed(&of_image.health, &[])
             .filter(|_| !argv.is_empty() && !is_awaited(Condition::Completed));
         if health.is_none() && is_awaited(Condition::Healthy) {
             return Err(SandboxError::Invalid("has no health check, but another service waits for one".to_owned()));
@@ -212,7 +206,7 @@ impl Sandboxes {
         let mut failures = 0;
         loop {
             let pause_ms = if is_starting() { health.start_interval_ms } else { health.interval_ms };
-            sleep(Duration::from_millis(pause_ms.max(INTERVAL_MS_MIN))).await;
+            sleep(Duration::from_millis(pause_ms)).await;
             let counts = !is_starting();
             let start = Start { argv: health.test.clone(), timeout_ms: Some(health.timeout_ms), ..Start::default() };
             let output = match self.start(target.clone(), start).await {
@@ -236,25 +230,4 @@ fn script(text: &str, timeout_ms: Option<u64>) -> Start {
 
 async fn until(reached: &Reached, wanted: &[(usize, Condition)]) {
     drop(reached.subscribe().wait_for(|reached| wanted.iter().all(|it| reached.contains(it))).await);
-}
-
-/// Fills in all fields. In the result, `test` is a program with its arguments.
-fn health_of(own: &Health, image: &Health) -> Option<Health> {
-    let first = |field: fn(&Health) -> u64, default| {
-        [field(own), field(image)].into_iter().find(|it| *it > 0).unwrap_or(default)
-    };
-    let (kind, words) = own.test.split_first().or(image.test.split_first())?;
-    let test = match kind.as_str() {
-        "CMD" => words.to_vec(),
-        "CMD-SHELL" => [&["/bin/sh".to_owned(), "-c".to_owned()], words].concat(),
-        _ => return None,
-    };
-    Some(Health {
-        test,
-        interval_ms: first(|it| it.interval_ms, INTERVAL_MS),
-        timeout_ms: first(|it| it.timeout_ms, TIMEOUT_MS),
-        start_period_ms: first(|it| it.start_period_ms, 0),
-        start_interval_ms: first(|it| it.start_interval_ms, START_INTERVAL_MS),
-        retries: first(|it| it.retries, RETRIES),
-    })
 }

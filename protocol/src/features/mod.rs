@@ -7,6 +7,7 @@ mod builds;
 mod caches;
 mod egress;
 mod outputs;
+mod privileges;
 mod push;
 mod reports;
 mod rows;
@@ -27,13 +28,14 @@ pub use self::builds::{Build, ImageContents};
 pub use self::caches::CacheDir;
 pub use self::egress::{Egress, HostPattern, normal_host};
 pub use self::outputs::{Input, OutputFiles, Outputs, SERVICE_LOGS_DIR};
+pub use self::privileges::LinuxCapabilities;
 pub use self::push::ImagePush;
 pub use self::reports::{TestCase, TestCounts, TestReport, TestState};
 pub use self::rows::{
     REPEAT_VARIABLE, ROW_BYTES_MAX, ROW_KEY_VARIABLE, ROW_VARIABLE, Row, RowFault, StartControl, StepCopies,
     UNSCORED_VALUE,
 };
-pub use self::sandboxes::{KeptFiles, Member, Sandbox, VolumeMount};
+pub use self::sandboxes::{KeptFiles, Member, ReadOnlyRoot, Sandbox, VolumeMount};
 pub use self::secrets::SecretUse;
 pub use self::services::{Probe, Service};
 pub use self::shape::Shape;
@@ -137,6 +139,7 @@ impl Features {
             .with_if(self.push.is_some(), Capability::Push)
             .with_if(self.split.is_some(), Capability::Split)
             .with_if(!self.members().is_empty(), Capability::EquippedSandboxes)
+            .with_if(self.members().iter().any(Member::is_confined), Capability::Confinement)
     }
 
     /// Whether the step has its own Docker Engine.

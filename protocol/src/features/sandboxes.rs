@@ -49,6 +49,28 @@ pub struct Member {
     pub rank: usize,
     /// The processor that the host must have, as Docker names it.
     pub architecture: Option<String>,
+    /// The [granted](super::LinuxCapabilities::GRANTED) capabilities that the container's processes go without. Stored
+    /// since format 13.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub dropped_capabilities: Vec<String>,
+    /// Set if only the container's mounts can be written. Stored since format 13.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub read_only: Option<ReadOnlyRoot>,
+}
+
+impl Member {
+    /// Whether the container has a restriction that a worker before 0.5.0 would ignore.
+    pub fn is_confined(&self) -> bool {
+        !self.dropped_capabilities.is_empty() || self.read_only.is_some()
+    }
+}
+
+/// The settings of a container whose root file system is read-only.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReadOnlyRoot {
+    /// The working directory, unless it is the image's. The Engine must create it, because the supervisor cannot.
+    pub workdir: Option<String>,
 }
 
 /// A volume that lives as long as its sandbox.

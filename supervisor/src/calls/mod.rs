@@ -17,6 +17,7 @@
 //! ```
 
 mod files;
+mod health;
 mod logged;
 mod processes;
 
@@ -38,6 +39,10 @@ pub const PAYLOAD_BYTES_MAX: usize = 8 << 20;
 
 /// A sandbox ends after this time unless a [`Call::Live`] has set its lifetime.
 pub const UNCLAIMED_MS: u64 = 120_000;
+
+/// This value in [`Start::env`] removes a variable. No variable can have it, so a supervisor before 0.5.0 refuses the
+/// call, whereas it would ignore a new field.
+pub const UNSET: &str = "\0";
 
 /// What a frame holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,6 +111,11 @@ pub enum Call {
     },
     /// Kills all of the container's processes. The sandbox stays.
     KillAll,
+    /// Stops all commands and their descendants until `Thaw` or `KillAll`, as `docker pause` does. New commands wait,
+    /// and other calls are served. The call fails unless the given process is running.
+    Freeze(Which),
+    /// Undoes `Freeze`.
+    Thaw,
     /// Ends the sandbox like a command that exits with this code.
     Exit(u8),
     /// Changes the size of a process's terminal.

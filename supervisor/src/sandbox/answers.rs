@@ -36,7 +36,7 @@ enum Next {
 impl Sandbox {
     /// Advances one caller's call. Returns the caller if its connection still needs to be served.
     pub(super) fn serve(&mut self, mut caller: Caller, groups: &Groups, now_ms: u64) -> Option<Caller> {
-        if matches!(&caller.stage, Stage::Waiting(call) if !self.life.is_held() || !needs_processes(call))
+        if matches!(&caller.stage, Stage::Waiting(call) if !self.must_wait(call))
             && let Stage::Waiting(call) = std::mem::replace(&mut caller.stage, Stage::Answered)
         {
             match self.answer(*call, &caller, groups, now_ms) {
@@ -63,6 +63,10 @@ impl Sandbox {
                 return Some(caller);
             }
         }
+    }
+
+    fn must_wait(&self, call: &Call) -> bool {
+        (self.life.is_held() && needs_processes(call)) || (self.frozen.is_some() && matches!(call, Call::Start(_)))
     }
 
     fn answer(&mut self, call: Call, caller: &Caller, groups: &Groups, now_ms: u64) -> Result<Next, Failure> {
@@ -108,7 +112,15 @@ impl Sandbox {
                 self.exit_code = code;
                 self.life.run_until(now_ms, false);
             }
-            Call::KillAll => _ = sys::signal_all(libc::SIGKILL),
+            Call::KillAll => {
+                self.frozen = None;
+                sys::signal_all(libc::SIGKILL);
+            }
+            Call::Freeze(process) => {
+                self.processes.running(&process)?;
+                self.frozen.get_or_insert_with(tree::Stopped::commands);
+            }
+            Call::Thaw => self.frozen.take().into_iter().for_each(tree::Stopped::resume),
             Call::Resize(process, size) => self.processes.running(&process)?.resize(size)?,
             Call::File(place, action) => {
                 let view = self.defaults.view(place.user.as_deref())?;

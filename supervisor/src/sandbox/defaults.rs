@@ -90,10 +90,11 @@ impl Defaults {
 
     /// Converts a caller's request for a process into a [`StartCommand`].
     pub(super) fn command(&self, start: &Start) -> Result<StartCommand, Failure> {
+        let base = StartCommand { guards: self.image.guards, ..StartCommand::default() };
         if start.as_step {
             let StartCommand { mut env, workdir, user, .. } = self.image.clone();
             env.extend(start.env.clone());
-            return Ok(StartCommand { argv: start.argv.clone(), env, workdir, user, ..StartCommand::default() });
+            return Ok(StartCommand { argv: start.argv.clone(), env, workdir, user, ..base });
         }
         let view = self.view(start.user.as_deref())?;
         let workdir = view.path(start.workdir.as_deref().unwrap_or_default());
@@ -118,7 +119,7 @@ impl Defaults {
         }
         let argv = start.restart.into_iter().flat_map(restart::prefix).chain(start.argv.clone()).collect();
         let workdir = Some(workdir.display().to_string());
-        Ok(StartCommand { argv, env, workdir, user: Some(view.user), ..StartCommand::default() })
+        Ok(StartCommand { argv, env, workdir, user: Some(view.user), ..base })
     }
 }
 

@@ -69,6 +69,8 @@ pub(crate) struct Sandbox {
     ports: Vec<Relay>,
     defaults: Defaults,
     life: Life,
+    /// Set from a [`Freeze`](longshore_supervisor::calls::Call::Freeze) until it is undone.
+    frozen: Option<tree::Stopped>,
     processes: Processes,
     processors: Processors,
     /// The watchers that collect changes between calls.
@@ -100,6 +102,7 @@ impl Sandbox {
             ports: Vec::new(),
             defaults: Defaults::of(start, authorities.clone()),
             life: Life::new(now_ms, authorities),
+            frozen: None,
             processes: Processes::default(),
             processors: Processors::default(),
             watchers: BTreeMap::new(),

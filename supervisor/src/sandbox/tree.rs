@@ -179,6 +179,14 @@ impl Stopped {
         Self { before: found.iter().filter(|it| it.state == 'T').map(|it| it.pid).collect() }
     }
 
+    /// Like [`all`](Self::all), but the processes that serve calls go on. Only those are in the supervisor's session.
+    pub(super) fn commands() -> Self {
+        let stopped = Self::all();
+        let own = stat(1).map(|it| it.session);
+        all().iter().filter(|it| Some(it.session) == own).for_each(|it| send(it.pid, Signal::CONT));
+        stopped
+    }
+
     pub(super) fn resume(self) {
         all().iter().rev().filter(|it| !self.before.contains(&it.pid)).for_each(|it| send(it.pid, Signal::CONT));
     }

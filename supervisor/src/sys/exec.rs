@@ -10,6 +10,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process};
 
+use super::capabilities;
 use super::process::wait_for;
 
 /// A program, ready to be executed.
@@ -25,6 +26,8 @@ pub(crate) struct ExecPlan {
     pub(crate) uid: u32,
     pub(crate) gid: u32,
     pub(crate) groups: Vec<u32>,
+    /// See [`Guards::capabilities`](longshore_supervisor::wire::Guards::capabilities).
+    pub(crate) capabilities: Option<u64>,
     /// Whether the program's standard input is a terminal, which then becomes its controlling terminal.
     pub(crate) has_terminal: bool,
     /// Whether the program becomes a subreaper, which adopts its orphaned descendants. That keeps its whole process
@@ -190,13 +193,15 @@ unsafe fn enter(child: &Child<'_>) -> i32 {
         if libc::chdir(plan.workdir.as_ptr()) < 0 {
             return AT_WORKDIR;
         }
-        if libc::setgroups(plan.groups.len(), plan.groups.as_ptr()) < 0
+        if plan.capabilities.is_some_and(|kept| capabilities::limit_bounding_set(kept) < 0)
+            || libc::setgroups(plan.groups.len(), plan.groups.as_ptr()) < 0
             || libc::setresgid(plan.gid, plan.gid, plan.gid) < 0
             || libc::setresuid(plan.uid, plan.uid, plan.uid) < 0
         {
             return AT_SETUP;
         }
-        if plan.uid != 0 && drop_capabilities() < 0 {
+        let kept = if plan.uid == 0 { plan.capabilities } else { Some(0) };
+        if kept.is_some_and(|kept| capabilities::keep_only(kept) < 0) {
             return AT_SETUP;
         }
         if plan.only_starts {
@@ -253,28 +258,5 @@ unsafe fn raise_oom_score() -> libc::c_int {
         let done = libc::write(fd, c"1000".as_ptr().cast(), 4) == 4;
         libc::close(fd);
         if done { 0 } else { -1 }
-    }
-}
-
-/// Drops the process's capabilities. Changing the user clears the permitted and effective sets, but some runtimes leave
-/// an inheritable set.
-///
-/// # Safety
-/// The requirements of [`become_program`] apply.
-unsafe fn drop_capabilities() -> libc::c_int {
-    /// `_LINUX_CAPABILITY_VERSION_3`
-    const VERSION: u32 = 0x2008_0522;
-    #[repr(C)]
-    struct Header {
-        version: u32,
-        pid: i32,
-    }
-    let header = Header { version: VERSION, pid: 0 };
-    let sets = [0_u32; 6]; // two of {effective, permitted, inheritable}
-    // SAFETY: the kernel reads a header and, for this version, two sets of three words.
-    unsafe {
-        libc::prctl(libc::PR_CAP_AMBIENT, libc::PR_CAP_AMBIENT_CLEAR_ALL, 0, 0, 0);
-        let done = libc::syscall(libc::SYS_capset, &raw const header, sets.as_ptr());
-        -libc::c_int::from(done != 0)
     }
 }

@@ -3,6 +3,7 @@
 #![allow(unsafe_code)]
 
 mod affinity;
+mod capabilities;
 mod exec;
 mod ipc;
 mod mounts;

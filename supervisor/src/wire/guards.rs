@@ -40,6 +40,10 @@ pub struct Guards {
     pub sandbox: bool,
     /// Whether the program is only loaded, and is killed before its first instruction.
     pub only_starts: bool,
+    /// If set, the only Linux capabilities that processes have or can gain, with one bit for each number. An older
+    /// supervisor never receives this field, because a sandbox gets a new container.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub capabilities: Option<u64>,
 }
 
 impl Guards {

@@ -111,7 +111,8 @@ async fn create_supervised(parts: &Parts, spec: &ContainerSpec, image: &ImageIns
 /// Makes the step's user the owner of the parent directories that the Engine created for mount points. They would
 /// otherwise belong to root, so a user with a cache at `~/.cache/pip` could not write to `~/.cache`.
 async fn give_parents_of_mounts(parts: &Parts, spec: &ContainerSpec, user: &str) -> Result<(), EngineError> {
-    if containers::mount_points(&spec.shape).next().is_none() {
+    let is_read_only = spec.command.provided.member.as_ref().is_some_and(|member| member.read_only.is_some());
+    if is_read_only || containers::mount_points(&spec.shape).next().is_none() {
         return Ok(());
     }
     let mut made = containers::added_paths(&parts.api, &spec.name).await?;

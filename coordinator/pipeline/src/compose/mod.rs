@@ -1,9 +1,10 @@
 //! Maps a compose file onto a sandbox and its services. A key is served, or has no effect inside the containers, or is
 //! refused by name (`docs/reference/sandboxes.md`).
 //!
-//! `variables` fills in the file's variables. `service` reads the keys of one service, with `resources` and `volumes`.
-//! `networks` then gives out addresses and names. All of them read nodes through `values` and `scalars`.
+//! `variables` fills in the file's variables. `service` reads the keys of one service, with `resources`, `capabilities`
+//! and `volumes`. `networks` then gives out addresses and names. All of them read nodes through `values` and `scalars`.
 
+mod capabilities;
 mod model;
 mod networks;
 mod resources;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use longshore_protocol::dockerfile::PlatformBase;
-use longshore_protocol::features::{Build, Service};
+use longshore_protocol::features::{Build, ReadOnlyRoot, Service};
 use longshore_supervisor::calls::{Health, Restart};
 
 use super::model::{ComposeService, Condition, Project};
@@ -12,7 +12,7 @@ use super::values::{
 };
 use super::variables::Variables;
 use super::volumes::Volumes;
-use super::{networks, resources};
+use super::{capabilities, networks, resources};
 use crate::diagnostic::Diagnostics;
 use crate::syntax::tree::{Entry, Node};
 
@@ -64,6 +64,10 @@ impl Reader<'_> {
             Ok(())
         });
         errors.extend(mapping.err());
+        errors.extend(capabilities::dropped(node).map(|names| read.member.dropped_capabilities = names).err());
+        if let Some(root) = &mut read.member.read_only {
+            root.workdir.clone_from(&read.startup.settings.workdir);
+        }
         match (&mut read.service.build, &mut read.service.image) {
             (None, image) if image.is_empty() && errors.is_empty() => {
                 errors.push(wrong(node, format!("`{name}` has no `image` and no `build`")));
@@ -108,7 +112,9 @@ impl Reader<'_> {
             }
             "security_opt" => service.shape.sudo = only(entry, &NO_NEW_PRIVILEGES).map(|()| list(node).is_empty())?,
             "pull_policy" => only(entry, &["missing", "if_not_present", "build"])?,
-            "privileged" | "read_only" | "cap_add" | "cap_drop" | "devices" => only(entry, &["false"])?,
+            "read_only" => member.read_only = flag(node)?.then(ReadOnlyRoot::default),
+            "privileged" | "devices" => only(entry, &["false"])?,
+            key if capabilities::KEYS.contains(&key) => {}
             key if WITHOUT_EFFECT.contains(&key) || networks::KEYS.contains(&key) => {}
             _ => resources::read(entry, service)?,
         }

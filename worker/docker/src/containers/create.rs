@@ -9,6 +9,7 @@ use bollard::models::{
 };
 use bollard::query_parameters::CreateContainerOptionsBuilder;
 use longshore_engine::{ContainerSpec, EngineError};
+use longshore_protocol::features::LinuxCapabilities;
 use longshore_protocol::job::{Network, Resources};
 use longshore_supervisor::network::OWN_ADDRESS;
 use uuid::Uuid;
@@ -34,22 +35,6 @@ pub(crate) const OOM_SCORE_OF_STEPS: i64 = 1000;
 
 /// If this sysctl is `0`, a container's loopback interface has the address `::1`.
 pub(super) const LOOPBACK_SYSCTL: &str = "net.ipv6.conf.lo.disable_ipv6";
-
-/// The capabilities that a build needs as root in its own container: to unpack files, to own them, to switch users, and
-/// to end what it started. All others are dropped.
-const CAPABILITIES: [&str; 11] = [
-    "AUDIT_WRITE",      // su and sudo by root log a session, or fail
-    "CHOWN",            // unpack archives, `make install`
-    "DAC_OVERRIDE",     // root reads and writes what others own, as builds expect
-    "FOWNER",           // chmod and utime on what others own
-    "FSETID",           // keep setuid bits when such a file is written
-    "KILL",             // end processes of other users in the container, as the supervisor does
-    "NET_BIND_SERVICE", // tests that serve on a port below 1024
-    "SETFCAP",          // packages whose files carry capabilities, which give nothing here
-    "SETGID",           // switch users: package managers, test suites
-    "SETUID",           // switch users; the supervisor uses it and SETGID to become the step's user
-    "SYS_CHROOT",       // chroot: package managers, sshd's tests
-];
 
 /// Whether the worker has already warned that the host cannot enforce process limits. Every container has such a limit,
 /// so the warning would otherwise be repeated for each one.
@@ -128,7 +113,14 @@ pub(crate) fn supervised_body(
         host.security_opt.get_or_insert_default().extend(["apparmor=unconfined", "label=disable"].map(str::to_owned));
     }
     let hostname = member.map(|member| member.hostname.clone());
-    let body = |host| ContainerCreateBody { host_config: Some(host), hostname, ..bare_body(spec, image) };
+    if member.is_some_and(|member| !member.dropped_capabilities.is_empty()) {
+        // The supervisor keeps its capabilities, and needs this one to take them from the processes that it starts.
+        host.cap_add.get_or_insert_default().push("SETPCAP".to_owned());
+    }
+    let read_only = member.and_then(|member| member.read_only.as_ref());
+    host.readonly_rootfs = read_only.map(|_| true);
+    let working_dir = read_only.and_then(|root| root.workdir.clone()).filter(|dir| dir.starts_with('/'));
+    let body = |host| ContainerCreateBody { host_config: Some(host), hostname, working_dir, ..bare_body(spec, image) };
     match joined {
         Some(network) => body(HostConfig { network_mode: Some(network), ..host }),
         None => own_network(body(host), spec.network, has_ipv6),
@@ -200,7 +192,7 @@ pub(crate) fn host_config(resources: &Resources) -> HostConfig {
     HostConfig {
         security_opt: Some(vec!["no-new-privileges".to_owned()]),
         cap_drop: Some(vec!["ALL".to_owned()]),
-        cap_add: Some(CAPABILITIES.map(str::to_owned).to_vec()),
+        cap_add: Some(LinuxCapabilities::GRANTED.map(str::to_owned).to_vec()),
         memory,
         memory_swap: memory, // memory and swap together: no swap
         cpu_period: resources.cpus.map(|_| CPU_PERIOD_US),

@@ -7,6 +7,7 @@ use longshore_engine::{
     BootTime, Calls, CommandSpec, Commands, Connections, ContainerName, EngineError, Extract, Extracted, Running,
     StepFile,
 };
+use longshore_protocol::features::LinuxCapabilities;
 use longshore_supervisor::wire::{self, Guards, StartCommand};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
@@ -122,6 +123,7 @@ fn run_of(image: &ImageDefaults, command: &CommandSpec, proxies: &ProxyEnvironme
     // Leave out proxies with passwords, because a sandbox's user can read its environment.
     let without_passwords = command.provided.sandbox.then(|| proxies.without_passwords());
     let proxies = without_passwords.as_ref().unwrap_or(proxies);
+    let dropped = command.provided.member.as_ref().map(|member| &member.dropped_capabilities);
     StartCommand {
         id: command.attempt.clone(),
         argv: command.argv.clone(),
@@ -148,6 +150,7 @@ fn run_of(image: &ImageDefaults, command: &CommandSpec, proxies: &ProxyEnvironme
             proxy: command.provided.proxy,
             sandbox: command.provided.sandbox,
             only_starts: command.provided.only_starts,
+            capabilities: dropped.filter(|it| !it.is_empty()).map(|it| LinuxCapabilities::mask_without(it)),
         },
     }
 }

@@ -90,6 +90,9 @@ impl Supervisors {
             probes = runtime::apply(host, runtime, &begun.files.empty_dir(), &image.volumes);
             host.pids_limit = runtime::outer(resources).pids.map(i64::from).or(host.pids_limit);
         }
+        if is_read_only(&body) {
+            probes = &[];
+        }
         containers::create(&self.api, name, body).await?;
         self.created.notify_waiters();
 
@@ -207,6 +210,10 @@ impl Begun {
     }
 }
 
+fn is_read_only(body: &ContainerCreateBody) -> bool {
+    body.host_config.as_ref().is_some_and(|host| host.readonly_rootfs == Some(true))
+}
+
 /// Makes the supervisor the first process of a new container.
 fn add_supervisor(
     body: &mut ContainerCreateBody,
@@ -223,7 +230,10 @@ fn add_supervisor(
     // Run the supervisor as root. Set the user explicitly only if the image's user is not root, because snapshots
     // inherit this setting.
     body.user = image.user.as_deref().filter(|user| !matches!(*user, "0" | "root")).map(|_| "0".to_owned());
-    body.working_dir = image.workdir.as_deref().filter(|dir| *dir != "/").map(|_| "/".to_owned());
+    // Only the Engine can create a missing working directory on a read-only root.
+    if !is_read_only(body) {
+        body.working_dir = image.workdir.as_deref().filter(|dir| *dir != "/").map(|_| "/".to_owned());
+    }
     let host = body.host_config.get_or_insert_with(HostConfig::default);
     host.oom_score_adj = lowers_oom_score.then_some(OOM_SCORE_ADJ);
     host.mounts.get_or_insert_default().push(Mount {
