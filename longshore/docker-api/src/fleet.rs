@@ -56,6 +56,8 @@ pub struct Config {
     pub reserved_bytes: u64,
     /// The capabilities that containers may ask for, without getting them.
     pub ignored_capabilities: Vec<String>,
+    /// Whether a container that asks for the network `host` gets its sandbox's network.
+    pub ignores_host_network: bool,
 }
 
 /// A fleet, as one user sees it.

@@ -5,17 +5,22 @@
 //! |---|---|
 //! | `server`, `socket` | accept Docker's clients, and work around their habits |
 //! | `routes` | translate requests and responses |
-//! | `table` | finds containers and images by their names |
+//! | `body` | reads a request's JSON as Docker does, and refuses the fields that are not served |
+//! | `table`, `images`, `networks` | find containers, images and networks by their names |
 //! | `spec` | turns a container's settings into a request for a sandbox, or refuses them |
-//! | `container`, `exec`, `log`, `ports` | keep what Docker knows about a container, and a sandbox does not |
+//! | `container`, `exec`, `health`, `log`, `ports` | keep what Docker knows about a container, and a sandbox does not |
 //! | `process` | follows one process across restarts of the coordinator and the worker |
 //! | `fleet` | creates sandboxes, keeps them alive, and calls them |
 
+mod body;
 mod container;
 mod error;
 mod exec;
 mod fleet;
+mod health;
+mod images;
 mod log;
+mod networks;
 mod ports;
 mod process;
 mod routes;

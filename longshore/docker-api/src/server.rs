@@ -60,8 +60,8 @@ async fn answer(router: Router, socket: ClientSocket, mut request: Request<Incom
     {
         *request.uri_mut() = rest;
     }
-    // Other clients have no timeout, and some take only a few interim responses. A timeout of `wait` is the user's.
-    let reassures = is_sdk(request.headers()) && !request.uri().path().ends_with("/wait");
+    // Other clients have no timeout, and some take only a few interim responses.
+    let reassures = is_sdk(request.headers());
     tokio::select! {
         biased;
         response = router.oneshot(request) => response,

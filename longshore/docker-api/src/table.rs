@@ -1,4 +1,4 @@
-//! The containers and images that clients know by name. They live as long as this process.
+//! The containers, images and networks that clients know by name. They live as long as this process.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,28 +7,31 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bollard::models::ImageInspect;
 use jiff::Timestamp;
 use longshore_protocol::process::random;
-use longshore_protocol::pull::{DEFAULT_REGISTRY, split_registry};
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{broadcast, watch};
 
-use crate::container::{Container, State};
+use crate::container::{Container, Event, State};
 use crate::error::{Error, Result};
 use crate::fleet::Fleet;
+use crate::images::{Images, familiar};
 use crate::log::Log;
+use crate::networks::Networks;
 use crate::spec::Spec;
 
 /// How many digits of an id Docker shows.
-const SHORT_ID: usize = 12;
+pub(crate) const SHORT_ID: usize = 12;
+
+/// How many events a client may fall behind. A thousand containers that start at once cause fewer.
+const EVENTS_MAX: usize = 4096;
 
 pub(crate) struct Table {
     pub(crate) fleet: Fleet,
     containers: Mutex<BTreeMap<String, Arc<Container>>>,
     /// The id of the container that has each name.
     names: Mutex<BTreeMap<String, String>>,
-    /// By their [familiar] names.
-    pub(crate) images: Mutex<BTreeMap<String, ImageInspect>>,
-    /// The name of each image id that was seen. Hosts can have different ids for one name.
-    references: Mutex<BTreeMap<String, String>>,
+    pub(crate) images: Mutex<Images>,
+    pub(crate) networks: Networks,
+    pub(crate) events: broadcast::Sender<Event>,
     /// The names and ids of removed containers. `docker inspect` tries them as images, which must not start a pull.
     removed: Mutex<BTreeSet<String>>,
     /// How many containers the fleet has lost.
@@ -42,7 +45,8 @@ impl Table {
             containers: Mutex::default(),
             names: Mutex::default(),
             images: Mutex::default(),
-            references: Mutex::default(),
+            networks: Networks::default(),
+            events: broadcast::Sender::new(EVENTS_MAX),
             removed: Mutex::default(),
             lost: AtomicUsize::default(),
         }
@@ -59,26 +63,33 @@ impl Table {
         check_name(&self.names.lock(), &name)?;
         spec.config.hostname.take_if(|it| it.is_empty());
         spec.config.hostname.get_or_insert_with(|| id[..SHORT_ID].to_owned());
-        let reference = self.reference(spec.config.image.as_deref().unwrap_or_default());
-        let mut service = spec.service(platform);
+        let endpoints = self.networks.endpoints(&spec, self.fleet.config.ignores_host_network)?;
+        let image_name = spec.config.image.clone().unwrap_or_default();
+        let reference = self.reference(&image_name);
+        let mut service = spec.service(&name, platform, &endpoints);
         service["image"] = reference.as_str().into();
         let sandbox = self.fleet.create(&name, service).await?;
         let (program, image) = sandbox.image().await?;
         spec.complete(&program, &image)?;
+        let image_id = image.id.clone().unwrap_or_default();
+        self.images.lock().remember(&image_name, reference, image);
         let container = Arc::new(Container {
             id: id.clone(),
             name: Mutex::default(),
-            image_id: self.remember(reference, image).id.unwrap_or_default(),
+            image_id,
             created: Timestamp::now(),
             spec,
+            endpoints,
             sandbox,
             log: Log::new()?,
             state: watch::Sender::default(),
             execs: Mutex::default(),
             turn: tokio::sync::Mutex::default(),
+            events: self.events.clone(),
         });
         self.rename(&container, &name)?;
         self.containers.lock().insert(id.clone(), Arc::clone(&container));
+        container.report("create");
         tokio::spawn(Arc::clone(self).clean_up(container));
         Ok(id)
     }
@@ -99,13 +110,18 @@ impl Table {
     }
 
     pub(crate) async fn remove(&self, container: &Container) {
-        if self.containers.lock().remove(&container.id).is_some() {
+        let was_listed = self.containers.lock().remove(&container.id).is_some();
+        if was_listed {
             let name = container.name.lock().clone();
             self.names.lock().remove(&name);
             self.removed.lock().extend([name, container.id.clone()]);
         }
         container.state.send_modify(|state| state.is_removed = true);
         container.sandbox.remove().await;
+        if was_listed {
+            container.until(|state| state.program.is_none()).await;
+            container.report("destroy");
+        }
     }
 
     pub(crate) fn rename(&self, container: &Container, name: &str) -> Result<()> {
@@ -142,49 +158,34 @@ impl Table {
 
     /// Describes an image. Unless it is known already, some host pulls it.
     pub(crate) async fn image(&self, name: &str) -> Result<ImageInspect> {
-        let reference = self.reference(name);
-        if let Some(known) = self.images.lock().get(&reference) {
-            return Ok(known.clone());
+        if let Some(known) = self.images.lock().find(name) {
+            return Ok(known);
         }
+        let reference = self.reference(name);
         if self.removed.lock().contains(name) {
             return Err(Error::not_found(format!("No such image: {reference}")));
         }
-        self.pull(reference).await
+        self.pull(&reference).await
     }
 
-    pub(crate) async fn pull(&self, reference: String) -> Result<ImageInspect> {
+    /// Afterwards the name stands for the fleet's image, even if it was a client's tag before.
+    pub(crate) async fn pull(&self, name: &str) -> Result<ImageInspect> {
+        let reference = familiar(name);
         let image = self.fleet.pull(&reference).await?;
-        Ok(self.remember(reference, image))
+        let mut images = self.images.lock();
+        images.remember(name, reference, image);
+        images.find(name).ok_or_else(Error::unexpected)
     }
 
-    /// The name by which the fleet knows an image. An id means nothing on another host.
+    /// See [`Images::reference`].
     pub(crate) fn reference(&self, name: &str) -> String {
-        let id = format!("sha256:{}", name.trim_start_matches("sha256:"));
-        let references = self.references.lock();
-        let found =
-            references.range(id.clone()..).next().filter(|(known, _)| name.len() >= SHORT_ID && known.starts_with(&id));
-        found.map_or_else(|| familiar(name), |(_, reference)| reference.clone())
-    }
-
-    fn remember(&self, reference: String, image: ImageInspect) -> ImageInspect {
-        self.references.lock().extend(image.id.clone().map(|id| (id, reference.clone())));
-        let (digests, tags) = [reference.clone()].into_iter().partition(|it| it.contains('@'));
-        let named = ImageInspect { repo_tags: Some(tags), repo_digests: Some(digests), ..image };
-        self.images.lock().insert(reference, named.clone());
-        named
+        self.images.lock().reference(name)
     }
 }
 
 /// 32 random hex digits.
 pub(crate) fn half_id() -> String {
     format!("{:016x}{:016x}", random(), random())
-}
-
-/// A reference as Docker shows it: with a tag, and without Docker Hub's prefixes.
-fn familiar(reference: &str) -> String {
-    let (registry, path) = split_registry(reference);
-    let name = if registry == DEFAULT_REGISTRY { path.trim_start_matches("library/") } else { reference };
-    if path.contains(':') { name.to_owned() } else { format!("{name}:latest") }
 }
 
 fn check_name(names: &BTreeMap<String, String>, name: &str) -> Result<()> {

@@ -16,6 +16,10 @@ pub(crate) struct DockerApiArgs {
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub(crate) ignore_cap: Vec<String>,
 
+    /// Run containers that ask for the network `host` in their own network, instead of refusing them
+    #[arg(long)]
+    pub(crate) ignore_host_network: bool,
+
     /// What a container with a network can reach: none, internet, or these hosts
     #[arg(long, value_name = "HOST,...", value_delimiter = ',', default_value = "internet")]
     pub(crate) network: Vec<String>,

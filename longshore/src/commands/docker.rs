@@ -40,6 +40,7 @@ pub(super) async fn run(args: DockerApiArgs, output: Output) -> Result<u8, Failu
         network: args.network,
         reserved_bytes: args.reserve,
         ignored_capabilities: args.ignore_cap,
+        ignores_host_network: args.ignore_host_network,
     };
     let until = async {
         match args.command.split_first() {

@@ -130,7 +130,7 @@ fn described(entry: &Entry, name: &str) -> String {
 fn explained(error: Error, path: &str, container: &str) -> Error {
     match error.cause() {
         Some(Cause::NotFound) => Error::not_found(format!("Could not find the file {path} in container {container}")),
-        Some(Cause::Invalid) => Error::invalid(error),
+        Some(Cause::Invalid | Cause::Denied) => Error::invalid(error),
         _ => error,
     }
 }

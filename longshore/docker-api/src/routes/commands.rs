@@ -8,12 +8,14 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use bollard::models::{ExecConfig, ExecInspectResponse, ExecStartConfig};
-use longshore_supervisor::calls::Kind;
+use longshore_supervisor::calls::{Kind, Size, Start};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
-use super::request::{Named, Options, Shared, parse};
+use super::detach;
+use super::request::{Named, Options, Shared};
 use super::streams::{Input, Sink, Upgrade, Wanted, beside, respond};
+use crate::body::{self, only};
 use crate::container::{Container, KILLED};
 use crate::error::{Error, Result};
 use crate::exec::{Exec, Stage};
@@ -24,12 +26,17 @@ use crate::table::{Table, half_id};
 /// A command's id begins with this many digits of its container's id.
 const OF_CONTAINER: usize = 32;
 
+/// The keys that Docker's own clients, docker-java and dockerode add to the request for a command, and to its start.
+const OF_CLIENTS_AT_CREATE: &str = "Container containerId Detach";
+const OF_CLIENTS_AT_START: &str = "execId hijack stream stdin stdout stderr";
+
 pub(super) async fn create(Named(container): Named, body: Bytes) -> Result<impl IntoResponse> {
-    let config: ExecConfig = parse(&body)?;
+    let config: ExecConfig = body::read(&body, OF_CLIENTS_AT_CREATE)?;
+    only(&json!(config), "AttachStderr AttachStdin AttachStdout Cmd ConsoleSize DetachKeys Env Tty User WorkingDir")?;
+    detach::keys(config.detach_keys.as_deref().unwrap_or_default())?;
     container.program()?;
-    if config.privileged == Some(true) {
-        return Err(Error::invalid("Longshore does not serve `Privileged`"));
-    } else if config.cmd.as_ref().is_none_or(Vec::is_empty) {
+    container.check_unpaused()?;
+    if config.cmd.as_ref().is_none_or(Vec::is_empty) {
         return Err(Error::invalid("No exec command specified"));
     }
     let id = container.id[..OF_CONTAINER].to_owned() + &half_id();
@@ -44,9 +51,16 @@ pub(super) async fn start(
     upgrade: Upgrade,
     body: Bytes,
 ) -> Result<Response> {
-    let how: ExecStartConfig = parse(&body)?;
+    let how: ExecStartConfig = body::read(&body, OF_CLIENTS_AT_START)?;
+    only(&json!(how), "ConsoleSize Detach Tty")?;
     let (container, exec) = find(&table, &id)?;
     let sandbox = container.program()?.sandbox;
+    container.check_unpaused()?;
+    let mut start = container.spec.with_removals(exec.start_in(&container.spec));
+    if let (Some(size), Some(&[rows, columns])) = (&mut start.terminal, how.console_size.as_deref()) {
+        *size = Size { rows: rows.try_into().unwrap_or(0), columns: columns.try_into().unwrap_or(0) };
+    }
+    let keys = detach::keys(exec.config.detach_keys.as_deref().unwrap_or_default())?;
     if !exec.begin() {
         return Err(Error::conflict(format!("exec command {id} has already run")));
     }
@@ -54,10 +68,11 @@ pub(super) async fn start(
         stdout: exec.config.attach_stdout == Some(true),
         stderr: exec.config.attach_stderr == Some(true),
         is_raw: how.tty == Some(true),
+        detach_keys: (start.input && start.terminal.is_some()).then_some(keys),
     };
     let is_detached = how.detach == Some(true);
     let running = Arc::clone(&exec);
-    let talk = move |input, sink| run(container, running, sandbox, input, sink);
+    let talk = move |input, sink| run(container, running, sandbox, start, input, sink);
     let response = respond(upgrade.filter(|_| !is_detached), wanted, talk);
     if !is_detached {
         return Ok(response);
@@ -70,13 +85,20 @@ pub(super) async fn start(
     }
 }
 
-async fn run(container: Arc<Container>, exec: Arc<Exec>, sandbox: Awake, mut input: Input, mut sink: Sink) {
+async fn run(
+    container: Arc<Container>,
+    exec: Arc<Exec>,
+    sandbox: Awake,
+    start: Start,
+    mut input: Input,
+    mut sink: Sink,
+) {
     let ended = tokio::select! {
         biased;
         state = container.until(|state| state.is_removed || state.lost.is_some()) => {
             state.known().map(|_| Stage::Ended { pid: 0, code: KILLED })
         }
-        ended = follow(&container, &exec, sandbox, &mut input, &mut sink) => ended,
+        ended = follow(&container, &exec, sandbox, start, &mut input, &mut sink) => ended,
     };
     let error = ended.clone().inspect_err(|error| container.lose(error)).err();
     // Clients ask for the exit code as soon as the output ends.
@@ -90,10 +112,10 @@ async fn follow(
     container: &Container,
     exec: &Exec,
     sandbox: Awake,
+    start: Start,
     input: &mut Input,
     sink: &mut Sink,
 ) -> Result<Stage> {
-    let start = exec.start_in(&container.spec);
     let mut following = match Following::start(sandbox, start.clone()).await {
         Err(Error::Inside(failure)) if is_clients_fault(&failure) => {
             let (why, code) = not_started(&failure, &start.argv[0]);
@@ -124,7 +146,7 @@ async fn follow(
 
 pub(super) async fn resize(State(table): Shared, Path(id): Path<String>, options: Options) -> Result<()> {
     let Stage::Running(process) = find(&table, &id)?.1.after_start().await else { return Ok(()) };
-    process.resize(options.size()).await
+    process.resize(options.size()?).await
 }
 
 pub(super) async fn inspect(State(table): Shared, Path(id): Path<String>) -> Result<Json<Value>> {

@@ -1,4 +1,4 @@
-//! Creates, starts, stops and removes containers.
+//! Creates, starts, pauses, stops and removes containers.
 
 use std::time::Duration;
 
@@ -8,11 +8,12 @@ use axum::extract::{Path, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use bollard::models::ContainerCreateResponse;
+use bollard::models::{ContainerCreateBody, ContainerCreateResponse};
 use futures_util::FutureExt as _;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::request::{Named, Options, Shared, parse};
+use super::request::{Named, Options, Shared};
+use crate::body::{self, only};
 use crate::container::Container;
 use crate::error::{Error, Result};
 use crate::socket::is_sdk;
@@ -22,14 +23,19 @@ use crate::spec::{Spec, signal};
 const STOP_SECS: i64 = 10;
 
 pub(super) async fn create(State(table): Shared, options: Options, body: Bytes) -> Result<impl IntoResponse> {
-    let spec = Spec::read(&parse(&body)?, &table.fleet.config.ignored_capabilities)?;
+    // dockerode and docker-java repeat the query in the body, and add their logins.
+    let body: ContainerCreateBody = body::read(&body, "name platform authConfig")?;
+    let spec = Spec::read(&json!(body), &table.fleet.config.ignored_capabilities)?;
     let id = Box::pin(table.create(options.text("name"), options.text("platform"), spec)).await?;
     Ok((StatusCode::CREATED, Json(ContainerCreateResponse { id, warnings: Vec::new() })))
 }
 
-pub(super) async fn start(Named(container): Named) -> Result<StatusCode> {
+pub(super) async fn start(Named(container): Named, body: Bytes) -> Result<StatusCode> {
+    // Before version 1.24 of the API, `HostConfig` came with the start.
+    only(&body::read::<Value>(&body, "")?, "")?;
     finish(async move {
         let _turn = container.turn.lock().await;
+        container.check_unpaused()?;
         if container.program().is_ok() {
             return Ok(StatusCode::NOT_MODIFIED);
         }
@@ -57,13 +63,34 @@ pub(super) async fn restart(Named(container): Named, options: Options) -> Result
 async fn stop_as_asked(container: &Container, options: &Options) -> Result<()> {
     let config = &container.spec.config;
     let name = options.get("signal").or(config.stop_signal.as_deref()).filter(|it| !it.is_empty()).unwrap_or("TERM");
-    let seconds = options.number("t").or(config.stop_timeout).unwrap_or(STOP_SECS);
+    let seconds = options.number("t")?.or(config.stop_timeout).unwrap_or(STOP_SECS);
     container.stop(signal(name)?, seconds.try_into().map_or(Duration::MAX, Duration::from_secs)).await
 }
 
 pub(super) async fn kill(Named(container): Named, options: Options) -> Result<StatusCode> {
     container.program()?;
     container.signal(signal(options.get("signal").unwrap_or("KILL"))?).await.map(|_| StatusCode::NO_CONTENT)
+}
+
+pub(super) async fn pause(Named(container): Named) -> Result<StatusCode> {
+    finish(async move {
+        let _turn = container.turn.lock().await;
+        container.check_unpaused()?;
+        container.set_paused(&container.program()?, true).await.map(|()| StatusCode::NO_CONTENT)
+    })
+    .await
+}
+
+pub(super) async fn unpause(Named(container): Named) -> Result<StatusCode> {
+    finish(async move {
+        let _turn = container.turn.lock().await;
+        if !container.state().is_paused {
+            let message = format!("Container {} is not paused", container.id);
+            return Err(Error::Refused(StatusCode::INTERNAL_SERVER_ERROR, message));
+        }
+        container.set_paused(&container.program()?, false).await.map(|()| StatusCode::NO_CONTENT)
+    })
+    .await
 }
 
 pub(super) async fn remove(State(table): Shared, Path(name): Path<String>, options: Options) -> Result<StatusCode> {
@@ -80,11 +107,14 @@ pub(super) async fn rename(State(table): Shared, Named(container): Named, option
 }
 
 pub(super) async fn resize(Named(container): Named, options: Options) -> Result<()> {
-    container.program()?.resize(options.size()).await
+    container.program()?.resize(options.size()?).await
 }
 
 pub(super) async fn wait(Named(container): Named, options: Options, headers: HeaderMap) -> Result<Response> {
     let condition = options.get("condition").unwrap_or("not-running");
+    if !["not-running", "next-exit", "removed"].contains(&condition) {
+        return Err(Error::invalid(format!("invalid condition: {condition}")));
+    }
     let is_ahead = condition != "not-running";
     let wants_removal = condition == "removed";
     let exits = container.state().exits + u64::from(is_ahead);
@@ -95,13 +125,13 @@ pub(super) async fn wait(Named(container): Named, options: Options, headers: Hea
         });
         state.await.known().map(|state| json!({ "StatusCode": state.exit_code }))
     };
-    // The SDK ignores the field `Error`, and needs an error status.
-    if is_sdk(&headers) {
-        return Ok(Json(result.await?).into_response());
-    }
-    // The `docker` program starts or attaches only when it has the head of this response.
-    let failure = |error: Error| json!({ "Error": { "Message": error.to_string() } });
-    let body = result.map(move |result| Result::Ok(result.unwrap_or_else(failure).to_string()));
+    // The `docker` program starts or attaches only when it has the head of this response, and the SDK's users recognise
+    // a timeout by the exception for a missing body. The SDK ignores the field `Error`, so its response breaks off.
+    let reads_error = !is_sdk(&headers);
+    let body = result.map(move |result| match result {
+        Err(error) if reads_error => Ok(json!({ "Error": { "Message": error.to_string() } }).to_string()),
+        result => result.map(|ended| ended.to_string()),
+    });
     Ok(([(CONTENT_TYPE, "application/json")], Body::from_stream(body.into_stream())).into_response())
 }
 

@@ -5,23 +5,26 @@ use std::net::Ipv4Addr;
 use axum::Json;
 use bollard::models::{
     ContainerConfig, ContainerInspectResponse, ContainerState, ContainerSummary, ContainerSummaryHostConfig,
-    ContainerSummaryNetworkSettings, EndpointSettings, HostConfig, HostConfigLogConfig, NetworkSettings, PortBinding,
-    PortMap, PortSummary, PortSummaryTypeEnum,
+    ContainerSummaryNetworkSettings, EndpointSettings, HealthStatusEnum, HostConfig, HostConfigLogConfig,
+    NetworkSettings, PortBinding, PortMap, PortSummary, PortSummaryTypeEnum,
 };
 use jiff::Timestamp;
+use serde_json::{Value, json};
 
 use super::request::Named;
 use crate::container::{Container, State};
+use crate::networks::Endpoint;
 use crate::ports::Port;
 
 /// How Docker writes a time that has not come.
 const NEVER: &str = "0001-01-01T00:00:00Z";
 
-pub(super) async fn inspect(Named(container): Named) -> Json<ContainerInspectResponse> {
+pub(super) async fn inspect(Named(container): Named) -> Json<Value> {
     let state = container.state();
     let spec = &container.spec;
     let time = |time: Option<Timestamp>| Some(time.map_or(NEVER.to_owned(), |it| it.to_string()));
-    Json(ContainerInspectResponse {
+    let log_options = spec.host.log_config.as_ref().and_then(|it| it.config.clone()).unwrap_or_default();
+    let mut described = json!(ContainerInspectResponse {
         id: Some(container.id.clone()),
         name: Some(format!("/{}", container.name.lock())),
         created: time(Some(container.created)),
@@ -33,15 +36,17 @@ pub(super) async fn inspect(Named(container): Named) -> Json<ContainerInspectRes
         mounts: Some(Vec::new()),
         config: Some(ContainerConfig { tty: spec.config.tty.or(Some(false)), ..spec.config.clone() }),
         host_config: Some(HostConfig {
-            // The SDK reads the logs of no other driver.
-            log_config: Some(HostConfigLogConfig { typ: Some("json-file".to_owned()), config: None }),
+            log_config: Some(HostConfigLogConfig {
+                typ: Some(spec.log_driver().to_owned()),
+                config: Some(log_options)
+            }),
             ..spec.host.clone()
         }),
         network_settings: Some(network_settings(&container, &state)),
         state: Some(ContainerState {
             status: status(&state).parse().ok(),
             running: Some(state.program.is_some()),
-            paused: Some(false),
+            paused: Some(state.is_paused),
             restarting: Some(false),
             dead: Some(false),
             oom_killed: Some(state.out_of_memory),
@@ -51,10 +56,17 @@ pub(super) async fn inspect(Named(container): Named) -> Json<ContainerInspectRes
             error: Some(String::new()),
             started_at: time(state.started),
             finished_at: time(state.finished),
-            health: None,
+            health: state.health.clone(),
         }),
         ..ContainerInspectResponse::default()
-    })
+    });
+    // The SDK's users index these fields, which bollard leaves out while they are null.
+    for Endpoint { network, aliases } in &container.endpoints {
+        let endpoint = &mut described["NetworkSettings"]["Networks"][&network.name];
+        endpoint["Aliases"] = json!((!aliases.is_empty()).then_some(aliases));
+        endpoint["DriverOpts"] = Value::Null;
+    }
+    Json(described)
 }
 
 fn network_settings(container: &Container, state: &State) -> NetworkSettings {
@@ -65,12 +77,13 @@ fn network_settings(container: &Container, state: &State) -> NetworkSettings {
             PortBinding { host_ip: Some(Ipv4Addr::LOCALHOST.to_string()), host_port: Some(outside.to_string()) };
         ports.entry(format!("{inside}/tcp")).or_default().get_or_insert_default().push(binding);
     }
-    let endpoint = EndpointSettings {
+    let endpoint = |Endpoint { network, .. }: &Endpoint| EndpointSettings {
+        network_id: Some(network.id.clone()),
         ip_address: Some(String::new()),
         gateway: Some(String::new()),
         ..EndpointSettings::default()
     };
-    let networks = [(container.spec.network().to_owned(), endpoint)].into();
+    let networks = container.endpoints.iter().map(|it| (it.network.name.clone(), endpoint(it))).collect();
     NetworkSettings { ports: Some(ports), networks: Some(networks), ..NetworkSettings::default() }
 }
 
@@ -96,12 +109,12 @@ pub(super) fn summary(container: &Container) -> ContainerSummary {
         state: status(&state).parse().ok(),
         status: Some(match state {
             State { lost: Some(_), .. } => "Dead".to_owned(),
-            State { program: Some(_), started: Some(time), .. } => format!("Up {}", age(time)),
+            State { program: Some(_), started: Some(time), .. } => format!("Up {}{}", age(time), remark(&state)),
             State { finished: Some(time), exit_code, .. } => format!("Exited ({exit_code}) {} ago", age(time)),
             _ => "Created".to_owned(),
         }),
         host_config: Some(ContainerSummaryHostConfig {
-            network_mode: Some(spec.network().to_owned()),
+            network_mode: container.endpoints.first().map(|it| it.network.name.clone()),
             annotations: None,
         }),
         network_settings: Some(ContainerSummaryNetworkSettings {
@@ -115,9 +128,21 @@ pub(super) fn summary(container: &Container) -> ContainerSummary {
 pub(super) fn status(state: &State) -> &'static str {
     match state {
         State { lost: Some(_), .. } => "dead",
+        State { is_paused: true, .. } => "paused",
         State { program: Some(_), .. } => "running",
         State { finished: Some(_), .. } => "exited",
         _ => "created",
+    }
+}
+
+/// What `docker ps` adds to the age of a running container.
+fn remark(state: &State) -> &'static str {
+    match state.health.as_ref().and_then(|health| health.status) {
+        _ if state.is_paused => " (Paused)",
+        Some(HealthStatusEnum::STARTING) => " (health: starting)",
+        Some(HealthStatusEnum::HEALTHY) => " (healthy)",
+        Some(HealthStatusEnum::UNHEALTHY) => " (unhealthy)",
+        _ => "",
     }
 }
 

@@ -15,12 +15,13 @@ use super::describe::{status, summary};
 use super::request::{Options, Shared};
 use crate::container::Container;
 use crate::error::{Error, Result};
+use crate::health;
 use crate::table::Table;
 
-const FILTERS: [&str; 6] = ["ancestor", "exited", "id", "label", "name", "status"];
+const FILTERS: [&str; 8] = ["ancestor", "exited", "health", "id", "label", "name", "network", "status"];
 
 pub(super) async fn list(State(table): Shared, options: Options) -> Result<Json<Vec<ContainerSummary>>> {
-    let limit = options.number("limit").filter(|limit| *limit > 0);
+    let limit = options.number::<isize>("limit")?.filter(|limit| *limit > 0).map(isize::unsigned_abs);
     let wants_all = options.flag("all") || limit.is_some() || options.filters(&FILTERS)?.contains_key("status");
     let found = select(&table, &options)?.into_iter().filter(|container| wants_all || container.program().is_ok());
     Ok(Json(found.take(limit.unwrap_or(usize::MAX)).map(|container| summary(&container)).collect()))
@@ -46,6 +47,10 @@ fn select(table: &Table, options: &Options) -> Result<Vec<Arc<Container>>> {
                     values.any(|it| Some(table.reference(it)) == config.image.as_ref().map(|it| table.reference(it)))
                 }
                 "exited" => status(&state) == "exited" && values.any(|it| it.parse() == Ok(state.exit_code)),
+                "health" => values.any(|it| *it == health::status(container).to_string()),
+                "network" => values.any(|it| {
+                    container.endpoints.iter().any(|own| own.network.name == *it || own.network.id.starts_with(it))
+                }),
                 "id" => values.any(|it| container.id.starts_with(it)),
                 "label" => values.all(|it| config.labels.as_ref().is_some_and(|labels| has_label(labels, it))),
                 "name" => ["", "/"].iter().any(|slash| names.is_match(&format!("{slash}{}", container.name.lock()))),

@@ -4,8 +4,11 @@ mod archives;
 mod commands;
 mod containers;
 mod describe;
+mod detach;
+mod events;
 mod images;
 mod lists;
+mod networks;
 mod output;
 mod request;
 mod streams;
@@ -14,39 +17,55 @@ mod system;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::routing::{delete, get, post};
+use axum::middleware::from_fn_with_state;
+use axum::routing::{delete, get, post, put};
 
 use crate::table::Table;
 
 pub(crate) fn router(table: Arc<Table>) -> Router {
-    Router::new()
-        .route("/_ping", get(system::ping))
-        .route("/version", get(system::version))
-        .route("/info", get(system::info))
-        .route("/networks", get(system::networks))
-        .route("/images/json", get(images::list))
-        .route("/images/create", post(images::pull))
-        .route("/images/{*name}", get(images::inspect).delete(images::remove))
-        .route("/containers/json", get(lists::list))
-        .route("/containers/prune", post(lists::prune))
-        .route("/containers/create", post(containers::create))
-        .route("/containers/{name}", delete(containers::remove))
-        .route("/containers/{name}/json", get(describe::inspect))
-        .route("/containers/{name}/start", post(containers::start))
-        .route("/containers/{name}/stop", post(containers::stop))
-        .route("/containers/{name}/restart", post(containers::restart))
-        .route("/containers/{name}/kill", post(containers::kill))
-        .route("/containers/{name}/wait", post(containers::wait))
-        .route("/containers/{name}/rename", post(containers::rename))
-        .route("/containers/{name}/resize", post(containers::resize))
-        .route("/containers/{name}/attach", post(output::attach))
-        .route("/containers/{name}/logs", get(output::logs))
-        .route("/containers/{name}/archive", get(archives::read).put(archives::write))
-        .route("/containers/{name}/exec", post(commands::create))
-        .route("/exec/{id}/start", post(commands::start))
-        .route("/exec/{id}/resize", post(commands::resize))
-        .route("/exec/{id}/json", get(commands::inspect))
-        .fallback(system::not_served)
-        .method_not_allowed_fallback(system::not_served)
-        .with_state(table)
+    // Each route has the query parameters that it serves, and any other is refused. A few of them ask for what is
+    // done anyway (`digests`, `noOverwriteDirNonDir`, `noprune`, `v`, `verbose`, and `all` for images), and `size` asks
+    // for a figure that describes a host. Client libraries add `hijack`, `only_ids` and `trunc_cmd` for their own use.
+    let routes = [
+        ("/_ping", get(system::ping), ""),
+        ("/version", get(system::version), ""),
+        ("/info", get(system::info), ""),
+        ("/events", get(events::follow), "filters"),
+        ("/volumes", get(system::volumes), "filters"),
+        ("/networks", get(networks::list), "filters"),
+        ("/networks/create", post(networks::create), ""),
+        ("/networks/{name}", get(networks::inspect), "scope verbose"),
+        ("/networks/{name}", delete(networks::remove), ""),
+        ("/images/json", get(images::list), "all digests filters only_ids"),
+        ("/images/create", post(images::pull), "fromImage platform tag"),
+        ("/images/{*name}", get(images::inspect), ""),
+        ("/images/{*name}", post(images::tag), "force repo tag"),
+        ("/images/{*name}", delete(images::remove), "force noprune"),
+        ("/containers/json", get(lists::list), "all filters limit size trunc_cmd"),
+        ("/containers/prune", post(lists::prune), "filters"),
+        ("/containers/create", post(containers::create), "name platform"),
+        ("/containers/{name}", delete(containers::remove), "force v"),
+        ("/containers/{name}/json", get(describe::inspect), "size"),
+        ("/containers/{name}/start", post(containers::start), ""),
+        ("/containers/{name}/stop", post(containers::stop), "signal t"),
+        ("/containers/{name}/restart", post(containers::restart), "signal t"),
+        ("/containers/{name}/kill", post(containers::kill), "signal"),
+        ("/containers/{name}/pause", post(containers::pause), ""),
+        ("/containers/{name}/unpause", post(containers::unpause), ""),
+        ("/containers/{name}/wait", post(containers::wait), "condition"),
+        ("/containers/{name}/rename", post(containers::rename), "name"),
+        ("/containers/{name}/resize", post(containers::resize), "h w"),
+        ("/containers/{name}/attach", post(output::attach), "detachKeys hijack logs stderr stdin stdout stream"),
+        ("/containers/{name}/logs", get(output::logs), "follow since stderr stdout tail timestamps until"),
+        ("/containers/{name}/archive", get(archives::read), "path"),
+        ("/containers/{name}/archive", put(archives::write), "copyUIDGID noOverwriteDirNonDir path"),
+        ("/containers/{name}/exec", post(commands::create), ""),
+        ("/exec/{id}/start", post(commands::start), ""),
+        ("/exec/{id}/resize", post(commands::resize), "h w"),
+        ("/exec/{id}/json", get(commands::inspect), ""),
+    ];
+    let router = routes.into_iter().fold(Router::new(), |router, (path, handler, served)| {
+        router.route(path, handler.route_layer(from_fn_with_state(served, request::check_query)))
+    });
+    router.fallback(system::not_served).method_not_allowed_fallback(system::not_served).with_state(table)
 }

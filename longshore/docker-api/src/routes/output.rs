@@ -1,13 +1,16 @@
 //! `docker attach` and `docker logs`. Both read the container's log, so a slow client holds up nothing.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use axum::http::StatusCode;
 use axum::response::Response;
 
+use super::detach;
 use super::request::{Named, Options};
 use super::streams::{Sink, Upgrade, Wanted, beside, respond};
 use crate::container::{Container, State};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::log::{Lines, Piece};
 
 #[derive(Clone)]
@@ -50,12 +53,16 @@ impl Reader {
     }
 }
 
-pub(super) async fn attach(Named(container): Named, options: Options, upgrade: Upgrade) -> Response {
+pub(super) async fn attach(Named(container): Named, options: Options, upgrade: Upgrade) -> Result<Response> {
+    container.check_unpaused()?;
+    let keys = detach::keys(options.text("detachKeys"))?;
+    let types = options.flag("stdin") && container.spec.start.input && container.spec.start.terminal.is_some();
+    let wanted = Wanted { detach_keys: types.then_some(keys), ..wanted(&container, &options) };
     let mut reader = Reader::new(&container, options.flag("stream"));
     if !options.flag("logs") {
         reader.at = container.state().log_end;
     }
-    respond(upgrade, wanted(&container, &options), move |mut input, mut sink| async move {
+    Ok(respond(upgrade, wanted, move |mut input, mut sink| async move {
         let spec = &container.spec;
         let feed = async {
             if options.flag("stdin")
@@ -73,32 +80,37 @@ pub(super) async fn attach(Named(container): Named, options: Options, upgrade: U
         };
         let error = beside(feed, output).await.err();
         sink.close(input, error.as_ref()).await;
-    })
+    }))
 }
 
-pub(super) async fn logs(Named(container): Named, options: Options) -> Response {
+pub(super) async fn logs(Named(container): Named, options: Options) -> Result<Response> {
+    if container.spec.log_driver() == "none" {
+        let message = "configured logging driver does not support reading".to_owned();
+        return Err(Error::Refused(StatusCode::NOT_IMPLEMENTED, message));
+    }
+    let until = options.number("until")?.filter(|it| *it > 0.0);
+    let period = options.number("since")?.unwrap_or(0.0)..=until.unwrap_or(f64::MAX);
     let mut reader = Reader::new(&container, true);
     if !options.flag("follow") || container.program().is_err() {
         reader.end = container.state().log_end;
     }
-    respond(None, wanted(&container, &options), move |input, mut sink| async move {
-        let error = send_lines(reader, &options, &mut sink).await.err();
+    Ok(respond(None, wanted(&container, &options), move |input, mut sink| async move {
+        let error = send_lines(reader, &options, period, &mut sink).await.err();
         sink.close(input, error.as_ref()).await;
-    })
+    }))
 }
 
-async fn send_lines(mut reader: Reader, options: &Options, sink: &mut Sink) -> Result<()> {
+async fn send_lines(mut reader: Reader, options: &Options, period: RangeInclusive<f64>, sink: &mut Sink) -> Result<()> {
     let mut lines = Lines::default();
     let mut skipped = 0_usize;
-    if let Some(tail) = options.number("tail") {
+    // For Docker, whatever is not a count means `all`.
+    if let Ok(Some(tail)) = options.number("tail") {
         let mut counting = Reader { end: reader.end.min(reader.container.state().log_end), ..reader.clone() };
         while let Some(some) = counting.next_lines(&mut lines).await? {
             skipped += some.len();
         }
         skipped = skipped.saturating_sub(tail);
     }
-    let period =
-        options.number("since").unwrap_or(0.0)..=options.number("until").filter(|it| *it > 0.0).unwrap_or(f64::MAX);
     let has_times = options.flag("timestamps");
     while let Some(some) = reader.next_lines(&mut lines).await? {
         for Piece { kind, time, bytes } in some.iter().skip(skipped) {
@@ -117,5 +129,6 @@ fn wanted(container: &Container, options: &Options) -> Wanted {
         stdout: options.flag("stdout"),
         stderr: options.flag("stderr"),
         is_raw: container.spec.start.terminal.is_some(),
+        detach_keys: None,
     }
 }

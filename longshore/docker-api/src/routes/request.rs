@@ -4,12 +4,15 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use axum::extract::{FromRequestParts, Path, Query, State};
+use axum::extract::{FromRequestParts, Path, Query, Request, State};
 use axum::http::request::Parts;
+use axum::middleware::Next;
+use axum::response::Response;
 use longshore_supervisor::calls::Size;
-use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use super::system::discard;
+use crate::body::refusal;
 use crate::container::Container;
 use crate::error::{Error, Result};
 use crate::table::Table;
@@ -52,17 +55,20 @@ impl Options {
         !["", "0", "no", "false", "none"].contains(&&*self.text(name).to_lowercase())
     }
 
-    pub(super) fn number<T: FromStr>(&self, name: &str) -> Option<T> {
-        self.text(name).parse().ok()
+    pub(super) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>> {
+        let parsed =
+            |text: &str| text.parse().map_err(|_| Error::invalid(format!("invalid value for `{name}`: {text}")));
+        self.get(name).map(parsed).transpose()
     }
 
-    pub(super) fn size(&self) -> Size {
-        Size { rows: self.number("h").unwrap_or(0), columns: self.number("w").unwrap_or(0) }
+    pub(super) fn size(&self) -> Result<Size> {
+        Ok(Size { rows: self.number("h")?.unwrap_or(0), columns: self.number("w")?.unwrap_or(0) })
     }
 
     /// The values of each filter. Clients send them as a list, or as the keys of an object.
     pub(super) fn filters(&self, served: &[&str]) -> Result<BTreeMap<String, Vec<String>>> {
-        let all: BTreeMap<String, Value> = parse(self.text("filters").as_bytes())?;
+        let all: BTreeMap<String, Value> =
+            serde_json::from_str(self.get("filters").unwrap_or("{}")).map_err(Error::invalid)?;
         let read = |(name, values): (String, Value)| match values {
             _ if !served.contains(&&*name) => {
                 Err(Error::invalid(format!("Longshore does not serve the filter `{name}`")))
@@ -74,6 +80,20 @@ impl Options {
     }
 }
 
-pub(super) fn parse<T: DeserializeOwned>(json: &[u8]) -> Result<T> {
-    serde_json::from_slice(if json.is_empty() { b"{}" } else { json }).map_err(Error::invalid)
+/// Refuses a request with a query parameter that is set, unless `served` has its name.
+pub(super) async fn check_query(
+    State(served): State<&'static str>,
+    options: Options,
+    request: Request,
+    next: Next,
+) -> Result<Response> {
+    let is_create = ["/containers/create", "/networks/create"].contains(&request.uri().path());
+    // dockerode repeats the body of those requests in their query. No parameter of Docker's begins with a capital.
+    let is_of_body = |name: &str| is_create && name.starts_with(char::is_uppercase);
+    let is_served = |name: &str| served.split(' ').any(|it| it == name) || is_of_body(name);
+    let Some(other) = options.0.keys().find(|name| options.flag(name) && !is_served(name)) else {
+        return Ok(next.run(request).await);
+    };
+    discard(request.into_body()).await;
+    Err(refusal(other, ""))
 }

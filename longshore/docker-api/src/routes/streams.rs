@@ -14,6 +14,7 @@ use longshore_supervisor::calls::Kind;
 use tokio::io::{AsyncWriteExt as _, ReadHalf, WriteHalf, duplex, empty, join, split};
 use tokio_util::io::ReaderStream;
 
+use super::detach;
 use crate::error::Error;
 
 const BUFFER_BYTES: usize = 64 * 1024;
@@ -25,11 +26,12 @@ pub(super) type Upgrade = Option<Extension<OnUpgrade>>;
 pub(super) type Input = ReadHalf<Box<dyn Socket>>;
 
 /// Which streams a client wants.
-#[derive(Clone, Copy)]
 pub(super) struct Wanted {
     pub(super) stdout: bool,
     pub(super) stderr: bool,
     pub(super) is_raw: bool,
+    /// Set if the client types into a terminal.
+    pub(super) detach_keys: Option<Vec<u8>>,
 }
 
 pub(super) struct Sink {
@@ -51,6 +53,10 @@ where
         format!("application/vnd.docker.{}-stream", if wanted.is_raw { "raw" } else { "multiplexed" }),
     )];
     let talk = move |socket: Box<dyn Socket>| {
+        let socket = match wanted.detach_keys.clone() {
+            Some(keys) => detach::at(keys, socket),
+            None => socket,
+        };
         let (input, client) = split(socket);
         talk(input, Sink { client, wanted })
     };

@@ -34,6 +34,7 @@ pub(super) async fn version() -> Json<Value> {
 pub(super) async fn info(State(table): Shared) -> Json<Value> {
     let all = table.all();
     let running = all.iter().filter(|container| container.program().is_ok()).count();
+    let paused = all.iter().filter(|container| container.state().is_paused).count().min(running);
     Json(json!({
         "ID": "longshore",
         "Name": "longshore",
@@ -42,19 +43,20 @@ pub(super) async fn info(State(table): Shared) -> Json<Value> {
         "Architecture": std::env::consts::ARCH,
         "ServerVersion": VERSION,
         "Containers": all.len(),
-        "ContainersRunning": running,
+        "ContainersRunning": running - paused,
+        "ContainersPaused": paused,
         "ContainersStopped": all.len() - running,
-        "Images": table.images.lock().len(),
+        "Images": table.images.lock().all().len(),
     }))
 }
 
-pub(super) async fn networks() -> Json<Value> {
-    Json(json!([]))
+/// No volume has a name, so no filter changes the list.
+pub(super) async fn volumes() -> Json<Value> {
+    Json(json!({ "Volumes": [], "Warnings": [] }))
 }
 
 pub(super) async fn not_served(method: Method, uri: Uri, body: Body) -> Error {
-    // A client that is still sending a build's context would report a broken pipe instead of the message.
-    body.into_data_stream().any(async |piece| piece.is_err()).await;
+    discard(body).await;
     let hint = match uri.path().split('/').nth(1) {
         Some("build" | "session" | "grpc" | "commit") => {
             "; push the image to a registry, or use `longshore sandbox create --dockerfile`"
@@ -64,4 +66,10 @@ pub(super) async fn not_served(method: Method, uri: Uri, body: Body) -> Error {
     };
     // `docker inspect` tries every kind of object, and goes on after the words "not supported".
     Error::Refused(StatusCode::NOT_IMPLEMENTED, format!("{method} {} is not supported by Longshore{hint}", uri.path()))
+}
+
+/// Reads the body of a refused request. A client that is still sending a build's context would otherwise report a
+/// broken pipe instead of the message.
+pub(super) async fn discard(body: Body) {
+    body.into_data_stream().any(async |piece| piece.is_err()).await;
 }
