@@ -32,7 +32,8 @@
 #   setup.sh hosts   what demo needs, git, openssl, mke2fs, faketime, node, an image registry, and the Python packages of tests/hosts
 #   setup.sh docker  what demo needs, an image registry, a newer Docker Engine, and the Python packages of tests/docker
 #   setup.sh docker-clients
-#                    Docker of Debian sid with compose and buildx, and Testcontainers, for the long form of tests/docker
+#                    Docker of Debian sid with compose and buildx, Testcontainers, harnesses, and the tests of Docker's
+#                    SDK for Python, for the long form of tests/docker
 #   setup.sh tls-clients
 #                    a JDK, Maven, sudo and pip, for the long form of tests/hosts
 #   setup.sh fuzz    a C++ compiler for libFuzzer
@@ -63,6 +64,7 @@ crane_version=v0.15.2 # Debian 12's Go can build it
 crane_built_version=0.21.6 # of conda-forge
 pg8000_version=1.31.8 # as in examples/ci.yaml
 human_eval_version=1.0.3 # as in examples/batch/fetch.py
+docker_sdk_tests_version=7.0.0
 gitea_version=1.25.5
 gradle_version=8.11.1
 gitea_runner_version=v1.0.9-0.20260731160927-34bfa1915022
@@ -475,6 +477,16 @@ install_python_packages() {
     cp "$wanted" "$venv/wanted"
 }
 
+# Keeps only the tests of that source package. Later versions of Docker's SDK leave them out.
+download_sdk_tests() {
+    local name=docker-$docker_sdk_tests_version dir=$cache/docker-sdk
+    if [ -d "$dir/tests" ]; then return; fi
+    say "downloading the source of $name from PyPI into $dir"
+    "$dir/bin/pip" download --quiet --disable-pip-version-check --no-deps --no-binary docker --dest "$dir" "${name/-/==}"
+    tar -C "$dir" -xzf "$dir/$name.tar.gz" "$name/tests"
+    mv "$dir/$name/tests" "$dir/tests"
+}
+
 # install_python_sources VARIANT: unpacks packages of tests/sandboxes that are only read, without their dependencies.
 install_python_sources() {
     local dir=$cache/$1-sources wanted=$root/tests/sandboxes/requirements-$1.txt
@@ -584,6 +596,8 @@ case ${1:-} in
         install_python_packages docker clients
         install_python_packages docker harnesses
         install_python_packages docker rex
+        install_python_packages docker sdk
+        download_sdk_tests
         ;;
     tls-clients)
         # shellcheck disable=SC2046

@@ -9,8 +9,10 @@ import pytest
 from docker import DockerClient
 from docker.errors import APIError, DockerException
 from harness import ADMIN, BUSYBOX, ENGINE, TIMEOUT_S, docker, until
+from requests.exceptions import ChunkedEncodingError
 
 IMAGES = {"I": BUSYBOX, "C": "longshore-test/configured:latest", "E": "longshore-test/entry:latest"}
+IMAGES["H"] = "longshore-test/checked:latest"
 
 
 def lines_of(name):
@@ -30,7 +32,21 @@ def test_the_program_prints_the_same(fleet, tmp_path_factory):
     source = docker("create", BUSYBOX, "true")
     docker("commit", "-c", 'ENTRYPOINT ["echo", "entry"]', "-c", 'CMD ["default"]', source, IMAGES["E"])
     docker("rm", source)
-    calls = lines_of("calls.txt")
+    compare_scripts("calls.txt", fleet, tmp_path_factory)
+
+
+def test_the_settings_have_the_same_effect(fleet, tmp_path_factory):
+    check = (
+        "HEALTHCHECK --interval=200ms --start-period=1h --start-interval=200ms --retries=2 CMD echo $WORD; test -e /ok"
+    )
+    source = docker("create", BUSYBOX, "true")
+    docker("commit", "-c", check, source, IMAGES["H"])
+    docker("rm", source)
+    compare_scripts("settings_calls.txt", fleet, tmp_path_factory)
+
+
+def compare_scripts(file, fleet, tmp_path_factory):
+    calls = lines_of(file)
 
     def results_on(host):
         how = {"cwd": tmp_path_factory.mktemp("calls"), "env": fleet.env | IMAGES | {"DOCKER_HOST": host}}
@@ -64,11 +80,10 @@ def test_what_is_not_served_is_refused_with_a_hint(fleet):
         (["run", "-v", "/etc:/host", BUSYBOX], "docker cp"),
         (["run", "--cap-add", "SYS_ADMIN", BUSYBOX], "--ignore-cap SYS_ADMIN"),
         (["run", "--privileged", BUSYBOX], "`Privileged`"),
-        (["run", "--read-only", BUSYBOX], "`ReadonlyRootfs`"),
-        (["run", "--network", "host", BUSYBOX], "`NetworkMode`"),
+        (["run", "--network", "host", BUSYBOX], "--ignore-host-network"),
         (["run", "-p", "53/udp", BUSYBOX], "TCP"),
         (["build", "app"], "--dockerfile"),
-        (["network", "create", "own"], "--compose"),
+        (["volume", "create", "own"], "--compose"),
     ]:
         assert hint in fleet.refused("docker", "--", "docker", *arguments)
 
@@ -128,8 +143,11 @@ def test_a_command_outlasts_restarts_and_a_lost_container_gives_no_exit_code(fle
     output = client.api.exec_start(command, stream=True)
     next(output)
     execution = fleet.last_sandbox()["steps"][0]["execution"].replace("-", "")
+    waiting = client.api.post(f"{client.api.base_url}/containers/{box.id}/wait", stream=True)
     docker("kill", docker("ps", "--quiet", "--filter", f"name={execution}"))
     list(output)
+    with pytest.raises(ChunkedEncodingError):
+        waiting.json()
     for call in (lambda: client.api.exec_inspect(command), box.wait, box.reload, lambda: box.exec_run("true")):
         with pytest.raises(APIError, match="500 Server Error.*fleet's fault"):
             call()
@@ -168,3 +186,26 @@ def test_images_are_spread_and_containers_follow_them(fleet, registry):
         assert client.containers.run(client.images.pull(image), "sh -c 'printf $IMAGE'", remove=True).decode() == image
     assert copies() == [2, 2]
     assert "No such image" in fleet.refused("images", "pull", "wrong.txt")
+
+
+def test_a_pause_and_a_health_check_outlast_restarts(fleet):
+    worker = fleet.worker(ADMIN, state="w")
+    check = {"test": "test -e /ok", "interval": 200_000_000, "retries": 1}
+    program = "sh -c 'while :; do echo >>/ticks; usleep 20000; done'"
+    box = DockerClient(fleet.serve()).containers.run(BUSYBOX, program, healthcheck=check, detach=True)
+
+    def ticks():
+        return box.get_archive("/ticks")[1]["size"]
+
+    until("the check has failed", lambda: box.reload() or box.health == "unhealthy")
+    box.pause()
+    before = ticks()
+    fleet.kill_coordinator()
+    worker.kill()
+    worker.wait()
+    fleet.worker(ADMIN, state="w")
+    assert ticks() == before
+    box.unpause()
+    box.exec_run("touch /ok")
+    until("the check has passed", lambda: box.reload() or box.health == "healthy")
+    assert ticks() > before

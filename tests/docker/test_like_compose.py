@@ -67,7 +67,9 @@ services:
     depends_on: {main: {condition: service_healthy}}
     volumes: ["data:/conf"]
     networks: [back]
-  alone: {<<: *common, network_mode: none, command: "a && b"}
+    read_only: true
+    tmpfs: [/tmp]
+  alone: {<<: *common, network_mode: none, command: "a && b", user: root, cap_drop: [ALL], cap_add: [cap_chown]}
 networks: {front: , back: {internal: true}}
 volumes: {data: }
 """,
@@ -78,6 +80,7 @@ cat /tmp/started; id; pwd; umask; export | grep ' T_'; echo "$T_LINES" $HOME $US
 grep . /data/* /conf/* /etc/single.conf; stat -c '%n %u %a' /data /conf . /scratch; touch /conf/x || echo read-only
 df /dev/shm /scratch | awk '{ print $2 }'; ulimit -n | grep -x 777
 grep -E ' /(scratch|programs) .*noexec' /proc/mounts | cut -d' ' -f2
+touch ~/x || echo fixed; grep -E 'Cap(Eff|Bnd):.0*1$' /proc/self/status
 for name in main words alias entry extra; do timeout 2 nc $name 1 2>&1 | grep -q refused && echo reaches $name; done
 true
 """
@@ -97,6 +100,7 @@ def test_every_service_sees_what_it_sees_under_compose(user):
     finally:
         compose("down", "--volumes")
     assert "reaches alias" in expected["main"] and "reaches entry" not in expected["main"]
+    assert "fixed" in expected["entry"] and "CapBnd" in expected["alone"]
 
     user.coordinator().worker(ADMIN)
     box = user.ok("sandbox", "create", "--compose", project / "compose.yaml", "--network", "none").strip()
