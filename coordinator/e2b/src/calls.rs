@@ -9,7 +9,7 @@ use axum::{Extension, Json};
 use hyper::upgrade::OnUpgrade;
 use longshore_http::tunnel::join;
 use longshore_sandboxes::SandboxError;
-use longshore_supervisor::calls::{self, Call, Program, Reply};
+use longshore_supervisor::calls::{self, Call, Cause, Program, Reply};
 use longshore_wire::transport::CALL_PROTOCOL;
 use tokio::io::AsyncReadExt as _;
 use tokio_util::io::ReaderStream;
@@ -33,11 +33,14 @@ pub(crate) async fn call(
     if let Call::Start(start) = &mut call {
         start.logged_max = sandboxes.logged_max(&sandbox);
     }
-    if matches!(call, Call::Live { .. } | Call::Pause | Call::Hold) {
+    if matches!(call, Call::Live { .. } | Call::Pause | Call::Hold | Call::Once { .. }) {
         return Err(Refusal::invalid("only the coordinator may make this call"));
     }
     let (reply, connection) = match sandboxes.ask(&sandbox, &call).await {
         Err(SandboxError::Inside(failure)) => return Ok(frame(&Reply::Failed(failure)).into_response()),
+        Err(error) if error.is_own_end() => {
+            return Ok(frame(&Reply::Failed(Cause::Ended.because(error.to_string()))).into_response());
+        }
         // The worker may come back with the sandbox.
         Err(error @ SandboxError::Unreachable(..)) => {
             return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()));

@@ -19,13 +19,15 @@ pub(crate) struct Refusal {
     /// Whether the sandbox is unknown, paused or ended. A request for such a sandbox's processes, files or ports gets
     /// the status 502, as if a proxy could not reach the sandbox.
     is_absent: bool,
+    /// Whether the sandbox has ended by its own doing. E2B's protocol has no code for that.
+    is_own_end: bool,
     /// Whether a pull or a build goes on, after which the request would succeed.
     is_preparing: bool,
 }
 
 impl Refusal {
     pub(crate) fn new(status: StatusCode, message: impl Into<String>) -> Self {
-        Self { status, message: message.into(), is_absent: false, is_preparing: false }
+        Self { status, message: message.into(), is_absent: false, is_own_end: false, is_preparing: false }
     }
 
     pub(crate) fn invalid(message: impl Into<String>) -> Self {
@@ -48,7 +50,16 @@ impl Refusal {
     }
 
     pub(crate) fn json(&self) -> Value {
-        json!({ "code": self.status.as_u16(), "message": self.message })
+        self.body(self.status.as_u16().into())
+    }
+
+    fn body(&self, code: Value) -> Value {
+        let mut body = json!({ "message": self.message });
+        body["code"] = code;
+        if self.is_own_end {
+            body["sandboxFailed"] = true.into();
+        }
+        body
     }
 
     /// The error in the JSON format of a Connect RPC.
@@ -66,7 +77,7 @@ impl Refusal {
             // Use `internal`, not `unavailable`, because clients report `unavailable` as a timeout of the sandbox.
             _ => "internal",
         };
-        json!({ "code": code, "message": self.message })
+        self.body(code.into())
     }
 
     pub(crate) fn into_rpc_response(self) -> Response {
@@ -111,13 +122,14 @@ impl From<SandboxError> for Refusal {
                 Cause::NoSpace => StatusCode::INSUFFICIENT_STORAGE,
                 Cause::TooMany => StatusCode::TOO_MANY_REQUESTS,
                 Cause::Refused => StatusCode::BAD_GATEWAY,
-                Cause::Paused | Cause::Gone | Cause::Other => StatusCode::INTERNAL_SERVER_ERROR,
+                Cause::Paused | Cause::Gone | Cause::Ended | Cause::Other => StatusCode::INTERNAL_SERVER_ERROR,
             },
         };
         Self {
             status,
             message: error.to_string(),
             is_absent,
+            is_own_end: error.is_own_end(),
             is_preparing: matches!(error, SandboxError::Preparing(_)),
         }
     }

@@ -8,7 +8,7 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use futures_util::future::BoxFuture;
 use longshore_documents::sandboxes::{OnTimeout, Phase, Place, Record, Sizes, whole_cpus};
 use longshore_protocol::link::{Channel, Order, Reach};
-use longshore_protocol::process::wall_ms;
+use longshore_protocol::process::{random, wall_ms};
 use longshore_supervisor::calls::{self, Call, Cause, Failure, Kind, PAYLOAD_BYTES_MAX, Program, Reply};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, Join};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -129,7 +129,7 @@ impl Sandboxes {
     }
 
     /// Sends a call regardless of the sandbox's recorded state, and returns the first reply. The call is retried, so it
-    /// must be [idempotent](may_repeat).
+    /// must be [idempotent](is_idempotent).
     pub(crate) async fn ask_at(
         &self,
         place: &Place,
@@ -143,9 +143,25 @@ impl Sandboxes {
         let give_up = Instant::now() + AWAY_MAX;
         loop {
             match self.ask_until(give_up, place, order, call).await {
-                Err(CallError::BrokeOff(_)) if Instant::now() < give_up => sleep(PAUSE).await,
+                Err(error) if Instant::now() < give_up && self.wait_for_worker(place, &error).await => {}
                 answer => return answer,
             }
+        }
+    }
+
+    /// Pauses before another try, if the error may come from a worker that restarts. Returns `false` if it does not.
+    async fn wait_for_worker(&self, place: &Place, error: &CallError) -> bool {
+        match error {
+            CallError::BrokeOff(_) => {
+                sleep(PAUSE).await;
+                true
+            }
+            // A worker that stops lets go of its sandboxes before it disconnects. Only the journal knows their end.
+            CallError::Failed(Failure { cause: Cause::Gone, .. }) => {
+                sleep(PAUSE).await;
+                matches!(self.ending(place.claim.run).await, Ok(None))
+            }
+            CallError::Failed(_) => false,
         }
     }
 
@@ -202,27 +218,56 @@ impl Sandboxes {
         Ok((connection.reply().await?, connection))
     }
 
-    /// Sends a client's call and returns the first reply. If the worker is restarting, waits for it and retries the
-    /// call if it is idempotent.
+    async fn try_call(
+        &self,
+        tries: &mut Tries,
+        place: &Place,
+        order: &Order,
+        call: &Call,
+    ) -> Result<(Reply, Connection), CallError> {
+        if let Some(keyed) = &tries.keyed {
+            match self.ask_until(tries.give_up, place, order, keyed).await {
+                Ok((_, mut connection)) => {
+                    let reply = connection.reply().await;
+                    // Input may have waited for a long time until its process took it.
+                    tries.give_up = Instant::now() + AWAY_MAX;
+                    return Ok((reply?, connection));
+                }
+                Err(CallError::Failed(Failure { cause: Cause::Invalid, .. })) => tries.keyed = None,
+                Err(error) => return Err(error),
+            }
+        }
+        self.ask_until(tries.give_up, place, order, call).await
+    }
+
+    /// Sends a client's call and returns the first reply. If the worker is restarting, waits for it and sends the
+    /// call again. No call takes effect twice.
     pub async fn ask(self: &Arc<Self>, sandbox: &Target, call: &Call) -> Result<(Reply, Connection), SandboxError> {
-        let give_up = Instant::now() + AWAY_MAX;
+        let mut tries = Tries::of(call);
         loop {
             let record = self.awake(&sandbox.sandbox).await?;
             let place = record.place().ok_or_else(|| SandboxError::unusable(&record))?;
             let order = order_for(sandbox, place, &record);
             let error = tokio::select! {
                 biased;
-                asked = self.ask_until(give_up, place, &order, call) => match asked {
+                asked = self.try_call(&mut tries, place, &order, call) => match asked {
                     Ok(answered) => return Ok(answered),
                     Err(error) => error,
                 },
                 () = sandbox.ended() => return Err(SandboxError::unusable(&sandbox.record())),
             };
             let is_dozing = |failure: &Failure| failure.cause == Cause::Paused && record.on_timeout == OnTimeout::Doze;
-            match &error {
-                CallError::BrokeOff(_) if may_repeat(call) && Instant::now() < give_up => sleep(PAUSE).await,
-                CallError::Failed(failure) if is_dozing(failure) && Instant::now() < give_up => sleep(PAUSE).await,
-                _ => return Err(self.explain(sandbox, error).await),
+            let may_retry = match &error {
+                _ if Instant::now() >= tries.give_up => false,
+                CallError::BrokeOff(_) if !is_idempotent(call) && tries.keyed.is_none() => false,
+                CallError::Failed(failure) if is_dozing(failure) => {
+                    sleep(PAUSE).await;
+                    true
+                }
+                _ => self.wait_for_worker(place, &error).await,
+            };
+            if !may_retry {
+                return Err(self.explain(sandbox, error).await);
             }
         }
     }
@@ -290,6 +335,21 @@ impl Sandboxes {
     }
 }
 
+/// What the tries of one call share.
+struct Tries {
+    give_up: Instant,
+    /// A call that is not idempotent, with its idempotency key. `None` also once the sandbox's supervisor has turned out
+    /// to be too old for that.
+    keyed: Option<Call>,
+}
+
+impl Tries {
+    fn of(call: &Call) -> Self {
+        let keyed = (!is_idempotent(call)).then(|| Call::Once { key: random(), call: Box::new(call.clone()) });
+        Self { give_up: Instant::now() + AWAY_MAX, keyed }
+    }
+}
+
 fn order_for(target: &Target, place: &Place, record: &Record) -> Order {
     Order { service: target.service.clone(), ..Order::call(place.claim.clone(), record.reach.clone()) }
 }
@@ -304,7 +364,7 @@ fn wake(sandboxes: Arc<Sandboxes>, sandbox: Arc<Sandbox>) -> BoxFuture<'static, 
 }
 
 /// Whether a call is idempotent. `Call::Start` is, because it carries an idempotency key.
-fn may_repeat(call: &Call) -> bool {
+fn is_idempotent(call: &Call) -> bool {
     use longshore_supervisor::calls::FileAction::{MakeDir, Move};
     !matches!(
         call,
@@ -315,5 +375,6 @@ fn may_repeat(call: &Call) -> bool {
             | Call::AddWatcher(_)
             | Call::RemoveWatcher(_)
             | Call::File(_, MakeDir | Move { .. })
+            | Call::FileAsUser(_, MakeDir | Move { .. })
     )
 }

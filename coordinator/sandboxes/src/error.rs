@@ -75,6 +75,11 @@ impl SandboxError {
         matches!(self, Self::Ended(_, Ending::Lost(_)) | Self::Unreachable(..) | Self::NotStarted(_))
     }
 
+    /// Whether the sandbox has ended by its own doing, so that a harness should count its task as failed.
+    pub fn is_own_end(&self) -> bool {
+        matches!(self, Self::Ended(_, Ending::Failed(_)))
+    }
+
     /// The error for a reply that does not fit its call. A supervisor runs beside untrusted code, so its replies are
     /// not trusted.
     pub fn unexpected() -> Self {

@@ -12,7 +12,7 @@ use longshore_engine::read_frame;
 use longshore_protocol::PoolName;
 use longshore_protocol::link::Socket;
 use longshore_protocol::process::random;
-use longshore_supervisor::calls::{Call, Kind, Program, Reply};
+use longshore_supervisor::calls::{Call, Cause, Kind, Program, Reply};
 use longshore_wire::sandboxes::Extras;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
@@ -191,11 +191,16 @@ impl Sandbox {
 
     pub(crate) async fn wake(&self) -> Result<Awake> {
         let mut may_be_paused = self.0.may_be_paused.lock().await;
+        let awake = Awake { lease: Arc::clone(&self.0), _user: Arc::clone(&self.0.users) };
         if *may_be_paused {
-            patiently(|| self.0.renew()).await?;
+            if let Err(error) = patiently(|| self.0.renew()).await {
+                // Only a call tells whether the sandbox has ended by its own doing.
+                let own_end = awake.ask(&Call::Ping).await.err().filter(|it| it.cause() == Some(Cause::Ended));
+                return Err(own_end.unwrap_or(error));
+            }
             *may_be_paused = false;
         }
-        Ok(Awake { lease: Arc::clone(&self.0), _user: Arc::clone(&self.0.users) })
+        Ok(awake)
     }
 
     pub(crate) async fn remove(&self) {
@@ -260,7 +265,11 @@ impl Awake {
 
     /// Makes an idempotent call that has one reply.
     pub(crate) async fn call(&self, call: &Call) -> Result<Reply> {
-        let (reply, mut connection) = patiently(|| self.ask(call)).await?;
+        let (reply, mut connection) = match patiently(|| self.ask(call)).await {
+            // A sandbox that has ended has no processes left.
+            Err(error) if error.cause() == Some(Cause::Ended) && *call == Call::KillAll => return Ok(Reply::Done),
+            answered => answered?,
+        };
         connection.finish().await;
         Ok(reply)
     }

@@ -6,6 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use longshore_protocol::process::random;
 use longshore_supervisor::calls::{Call, Cause, Ended, Failure, Kind, Reply, Size, Start, Which};
+use longshore_supervisor::wire::Status;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::time::sleep;
 
@@ -16,6 +17,15 @@ pub(crate) const KILL: u8 = 9;
 
 /// The most input in one call. In base64 it fits into a request to the coordinator.
 const INPUT_BYTES: usize = 512 * 1024;
+
+/// The end of every process of a sandbox that has ended by its own doing, for example at its `disk` limit.
+const WITH_SANDBOX: Ended = Ended {
+    status: Status::Signal(KILL),
+    timed_out: false,
+    out_of_memory: false,
+    host_lacked_memory: false,
+    memory_limit: None,
+};
 
 #[derive(Clone)]
 pub(crate) struct Process {
@@ -70,7 +80,10 @@ impl Following {
                     sleep(PAUSE).await;
                     let again = Call::Attach { process: self.process.which.clone(), from: self.at };
                     let sandbox = &self.process.sandbox;
-                    self.connection = patiently(|| sandbox.ask(&again)).await?.1;
+                    self.connection = match patiently(|| sandbox.ask(&again)).await {
+                        Err(error) if error.cause() == Some(Cause::Ended) => return Ok(Output::Ended(WITH_SANDBOX)),
+                        attached => attached?.1,
+                    };
                 }
                 Err(error) => return Err(error),
             }
@@ -92,7 +105,7 @@ impl Process {
             if closes { self.sandbox.call(&Call::CloseInput(self.which.clone())).await.map(drop) } else { Ok(()) }
         };
         if let Err(error) = fed.await
-            && !matches!(error.cause(), Some(Cause::Invalid | Cause::NotFound))
+            && !matches!(error.cause(), Some(Cause::Invalid | Cause::NotFound | Cause::Ended))
         {
             self.lost_input.get_or_init(|| Error::Fleet(format!("a part of the input may be lost: {error}")));
             self.kill().await;
@@ -108,7 +121,7 @@ impl Process {
     pub(crate) async fn signal(&self, signal: u8, only_if_handled: bool) -> Result<bool> {
         let call = Call::SignalAlone { process: self.which.clone(), signal, only_if_handled };
         match self.sandbox.call_once(&call).await {
-            Err(error) if matches!(error.cause(), Some(Cause::Refused | Cause::NotFound)) => Ok(false),
+            Err(error) if matches!(error.cause(), Some(Cause::Refused | Cause::NotFound | Cause::Ended)) => Ok(false),
             sent => sent.map(|()| true),
         }
     }
@@ -118,9 +131,11 @@ impl Process {
     }
 }
 
-/// Whether a program has not started because of what the client asked for.
+/// Whether a program has not started because of the request, or of what has happened in the container. The supervisor's
+/// refusal shows that the fleet works, so only a call that has missed the supervisor, or whose result is no longer known,
+/// counts against the fleet.
 pub(crate) fn is_clients_fault(failure: &Failure) -> bool {
-    matches!(failure.cause, Cause::Invalid | Cause::UnknownUser)
+    !matches!(failure.cause, Cause::Gone | Cause::Paused | Cause::Other)
 }
 
 /// Why a program has not started, and its exit code. Docker's clients choose their own exit code by runc's words, so

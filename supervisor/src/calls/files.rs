@@ -1,5 +1,5 @@
-//! Calls that work on a sandbox's files. They run with root's rights, but the files that they create belong to the user
-//! named in the call.
+//! Calls that work on a sandbox's files. They usually run with root's rights, but the files that they create belong to
+//! the user named in the call.
 
 use std::collections::BTreeMap;
 
@@ -52,6 +52,11 @@ pub enum FileAction {
         prefix: String,
         /// The new extended attributes, with their full names.
         attributes: BTreeMap<String, String>,
+    },
+    /// Continues a `Write` whose connection has broken. New in 0.5.0.
+    WriteFrom {
+        /// Where the data belongs. The file must have at least this size.
+        offset: u64,
     },
 }
 

@@ -12,7 +12,8 @@
 //!    |<- Entry*, Done ---------------------------|   List
 //!    |<- Entry, data*, Done ---------------------|   Read, Pack
 //!    |<- Done;  -- bytes without frames ->; Done |   Unpack
-//!    |<- Done;  -- data*, empty data ->;  Entry -|   Write
+//!    |<- Done;  -- data*, empty data ->;  Entry -|   Write, WriteFrom
+//!    |<- Done, then the inner call's reply ------|   Once
 //!    |<- Done, then bytes without frames both ways   Port
 //! ```
 
@@ -122,6 +123,8 @@ pub enum Call {
     Resize(Which, Size),
     /// A file operation. A separate process serves it, because a disk may be slow.
     File(Place, FileAction),
+    /// Like `File`, but with the rights of the place's user instead of root's. New in 0.5.0.
+    FileAsUser(Place, FileAction),
     /// Streams the changes in a directory. The reply is `Done`, followed by `Changes` until the connection ends.
     Watch(Watch),
     /// Creates a watcher, which collects a directory's changes until it is removed. The reply is `Watcher`.
@@ -132,6 +135,14 @@ pub enum Call {
     RemoveWatcher(u32),
     /// Connects to a port of the sandbox's loopback.
     Port(u16),
+    /// Makes a call that has one reply and is not idempotent, unless a call with this key has come before. A supervisor
+    /// before 0.5.0 refuses this call as [`Invalid`](Cause::Invalid), and does nothing.
+    Once {
+        /// A random idempotency key.
+        key: u64,
+        /// The call. It runs to its end even if the connection breaks.
+        call: Box<Call>,
+    },
 }
 
 /// The defaults for a sandbox's commands. Whatever is not set here comes from the image.
@@ -238,8 +249,11 @@ pub enum Cause {
     Refused,
     /// The sandbox is paused.
     Paused,
-    /// The worker does not have the sandbox.
+    /// The worker does not have the sandbox, so the call has had no effect. The worker may be restarting.
     Gone,
+    /// The sandbox has ended by its own doing, for example because it wrote more than its limit. The coordinator sends
+    /// this cause.
+    Ended,
     /// Anything else.
     #[serde(other)]
     Other,

@@ -34,6 +34,10 @@ pub struct Start {
     /// Whether to start the process like a step's command: with the step's user, working directory and environment,
     /// plus `env`. The sandbox's own defaults are then ignored.
     pub as_step: bool,
+    /// Whether the process is the container's program, and is spared the signals of the other processes as process 1
+    /// would be. A supervisor before 0.5.0 ignores this field.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub as_init: bool,
     /// When the program is run again.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restart: Option<Restart>,

@@ -6,12 +6,13 @@ use std::rc::Rc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use longshore_supervisor::calls::{Call, Cause, Failure, Reply, Watch, Which};
+use longshore_supervisor::calls::{Call, Cause, Failure, FileAction, Place, Reply, Watch, Which};
 
 use super::caller::{Caller, Stage};
+use super::files::{Request, Rights};
 use super::process::Process;
 use super::watcher::Watcher;
-use super::{Sandbox, files, tree};
+use super::{Sandbox, tree};
 use crate::cgroup::Groups;
 use crate::command::KILL;
 use crate::relay::Relay;
@@ -106,7 +107,11 @@ impl Sandbox {
             Call::CloseInput(process) => self.processes.running(&process)?.close_input()?,
             Call::Signal(process, signal) => return self.signal(&process, signal),
             Call::SignalAlone { process, signal, only_if_handled } => {
-                tree::signal_alone(self.processes.running(&process)?.pid, signal, only_if_handled)?;
+                match self.processes.running(&process)?.before_signal(signal) {
+                    Some(pid) => tree::signal_alone(pid, signal, only_if_handled)?,
+                    None if signal == KILL => {}
+                    None => return Err(Cause::Refused.because("a command has killed the container's program")),
+                }
             }
             Call::Exit(code) => {
                 self.exit_code = code;
@@ -114,7 +119,7 @@ impl Sandbox {
             }
             Call::KillAll => {
                 self.frozen = None;
-                sys::signal_all(libc::SIGKILL);
+                self.processes.kill_all();
             }
             Call::Freeze(process) => {
                 self.processes.running(&process)?;
@@ -122,12 +127,8 @@ impl Sandbox {
             }
             Call::Thaw => self.frozen.take().into_iter().for_each(tree::Stopped::resume),
             Call::Resize(process, size) => self.processes.running(&process)?.resize(size)?,
-            Call::File(place, action) => {
-                let view = self.defaults.view(place.user.as_deref())?;
-                let socket = caller.socket.as_fd();
-                let served = sys::in_child(socket, || files::serve(socket, &view, &place.path, action));
-                return served.map(|()| Next::Served).map_err(|error| Failure::of("no process could be made", error));
-            }
+            Call::File(place, action) => return self.file(caller, &place, &action, Rights::Root),
+            Call::FileAsUser(place, action) => return self.file(caller, &place, &action, Rights::User),
             Call::Watch(watch) => return Ok(Next::Stays(Some(Reply::Done), Stage::Watching(self.watcher(&watch)?))),
             Call::AddWatcher(watch) => {
                 let watcher = self.watcher(&watch)?;
@@ -142,17 +143,38 @@ impl Sandbox {
             }
             Call::RemoveWatcher(number) => drop(self.watchers.remove(&number).ok_or_else(|| no_watcher(number))?),
             Call::Port(port) => return connect(port).map(Next::Joined),
+            Call::Once { key, call } => {
+                let no_socket = |error| Cause::TooMany.because(format!("no socket could be made: {error}"));
+                if let Some(socket) = self.keyed_calls.begin(key).map_err(no_socket)? {
+                    let mut inner = Caller::new(socket, Vec::new());
+                    inner.stage = Stage::Waiting(call);
+                    let inner = self.serve(inner, groups, now_ms);
+                    self.callers.extend(inner);
+                }
+                return Ok(Next::Stays(Some(Reply::Done), Stage::Awaiting { key }));
+            }
         }
         Ok(Next::Last(Reply::Done))
     }
 
     fn signal(&mut self, process: &Which, signal: u8) -> Result<Next, Failure> {
         let process = self.processes.running(process)?;
+        let pid = process.before_signal(signal);
         if signal == KILL {
-            tree::kill(process.pid);
+            pid.into_iter().for_each(tree::kill);
             return Ok(Next::Stays(None, Stage::Killing { key: process.start.key }));
         }
-        tree::signal(process.pid, signal).map(|()| Next::Last(Reply::Done))
+        pid.map_or(Ok(()), |pid| tree::signal(pid, signal)).map(|()| Next::Last(Reply::Done))
+    }
+
+    fn file(&self, caller: &Caller, place: &Place, action: &FileAction, rights: Rights) -> Result<Next, Failure> {
+        let view = self.defaults.view(place.user.as_deref())?;
+        let request = Request { socket: caller.socket.as_fd(), view, path: &place.path, action, rights };
+        // `docker cp` works while a container has no room for another process, so the supervisor then does the work.
+        if sys::in_child(request.socket, || request.serve()).is_err() {
+            request.serve_briefly();
+        }
+        Ok(Next::Served)
     }
 
     fn watcher(&self, watch: &Watch) -> Result<Watcher, Failure> {
@@ -184,6 +206,13 @@ impl Sandbox {
                 }
             }
             Stage::Killing { key } => self.processes.running(&Which::Key(*key)).is_err().then_some(Ok(Reply::Done)),
+            Stage::Awaiting { key } => {
+                if let Some(frames) = self.keyed_calls.reply(*key) {
+                    caller.unsent.extend_from_slice(frames);
+                    caller.stage = Stage::Answered;
+                }
+                None
+            }
             Stage::Watching(watcher) => {
                 watcher.read();
                 match caller.unsent.is_empty().then(|| watcher.take()) {

@@ -39,6 +39,10 @@ pub(super) enum Stage {
     Killing {
         key: u64,
     },
+    /// The caller waits for the reply to the call with this idempotency key.
+    Awaiting {
+        key: u64,
+    },
     Watching(Watcher),
     /// All processes stay stopped while the caller is connected.
     Holding,

@@ -52,6 +52,7 @@ pub(super) struct View {
     /// The user, as it was specified.
     user: String,
     pub(super) owner: Owner,
+    pub(super) groups: Vec<u32>,
     home: PathBuf,
     workdir: PathBuf,
 }
@@ -85,7 +86,7 @@ impl Defaults {
         let workdir = self.settings.workdir.as_ref().or(self.image.workdir.as_ref());
         let workdir = workdir.map(String::as_str).or(self.settings.like_docker.then_some("/"));
         let workdir = workdir.map_or_else(|| home.clone(), |workdir| home.join(workdir));
-        Ok(View { user: user.to_owned(), owner, home, workdir })
+        Ok(View { user: user.to_owned(), owner, groups: identity.groups, home, workdir })
     }
 
     /// Converts a caller's request for a process into a [`StartCommand`].
@@ -170,7 +171,7 @@ mod tests {
     fn a_path_begins_at_the_root_at_home_or_in_the_working_directory() {
         let home = "/home/me".into();
         let workdir = "/work".into();
-        let view = View { user: String::new(), owner: Owner { uid: 0, gid: 0 }, home, workdir };
+        let view = View { user: String::new(), owner: Owner { uid: 0, gid: 0 }, groups: Vec::new(), home, workdir };
         for (given, path) in
             [("", "/work"), ("./a/", "/work/a"), ("/a", "/a"), ("~/a", "/home/me/a"), ("~a", "/work/~a")]
         {

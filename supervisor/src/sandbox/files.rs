@@ -1,51 +1,93 @@
-//! Serves one call on a sandbox's files, such as a read, a write or a directory listing. This code runs in a separate
-//! process, so it is allowed to block.
+//! Serves one call on a sandbox's files, such as a read, a write or a directory listing. This code blocks, so it
+//! runs in a separate process if there is room for one.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, BufReader, BufWriter, ErrorKind, Read as _, Write};
+use std::io::{self, BufReader, BufWriter, ErrorKind, Read as _, Seek as _, SeekFrom, Write};
 use std::os::fd::BorrowedFd;
 use std::os::unix::fs::{OpenOptionsExt as _, chown, fchown};
-use std::os::unix::net::UnixStream;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use longshore_supervisor::attributes;
 use longshore_supervisor::calls::{self, Cause, Failure, FileAction, Kind, Reply};
 use rustix::fs::{XattrFlags, fremovexattr, fsetxattr};
 
 use super::defaults::View;
+use super::timed_socket::TimedSocket;
 use super::{archives, entry};
 use crate::directory::Owner;
+use crate::sys;
 use crate::users::Names;
 
 /// The chunk size for reading a file. It matches the socket's buffer.
 const PIECE_BYTES: usize = 256 * 1024;
 
-pub(super) fn serve(socket: BorrowedFd<'_>, view: &View, path: &str, action: FileAction) {
-    let Ok(socket) = socket.try_clone_to_owned().map(UnixStream::from) else { return };
-    let mut call = FileCall { socket, names: Names::read(), owner: view.owner };
-    let path = view.path(path);
-    let done = call.socket.set_nonblocking(false).and_then(|()| match action {
-        FileAction::Stat => call.entry(&path),
-        FileAction::List { depth } => call.list(&path, depth).map(|()| Reply::Done),
-        FileAction::MakeDir => call.make_dir(&path),
-        FileAction::Move { to } => call.rename(&path, &view.path(&to)),
-        FileAction::Remove => remove(&path).map(|()| Reply::Done),
-        FileAction::Read => call.read(&path).map(|()| Reply::Done),
-        FileAction::Pack { name } => call.pack(&path, &name).map(|()| Reply::Done),
-        FileAction::Unpack { bytes } => call.unpack(&path, bytes).map(|()| Reply::Done),
-        FileAction::Write { prefix, attributes } => call.write(&path, &prefix, &attributes),
-    });
-    let failure = |error: io::Error| match error.kind() {
-        ErrorKind::NotFound => Cause::NotFound.because(format!("path '{}' does not exist", path.display())),
-        _ => Failure::of(path.display(), error),
-    };
-    // Ignore a failure to send the reply, which means that the caller has disconnected.
-    drop(call.reply(&done.unwrap_or_else(|error| Reply::Failed(failure(error)))));
+/// How long the supervisor itself may spend on a call. Its worker gives up after ten seconds of silence.
+const BRIEF: Duration = Duration::from_secs(4);
+
+pub(super) struct Request<'a> {
+    pub(super) socket: BorrowedFd<'a>,
+    pub(super) view: View,
+    pub(super) path: &'a str,
+    pub(super) action: &'a FileAction,
+    pub(super) rights: Rights,
+}
+
+/// Whose rights a call has.
+#[derive(Clone, Copy)]
+pub(super) enum Rights {
+    Root,
+    User,
+}
+
+impl Request<'_> {
+    pub(super) fn serve(&self) {
+        self.serve_until(None);
+    }
+
+    /// Serves the call in the supervisor's own process. A transfer that would hold up the supervisor fails.
+    pub(super) fn serve_briefly(&self) {
+        self.serve_until(Some(Instant::now() + BRIEF));
+    }
+
+    fn serve_until(&self, deadline: Option<Instant>) {
+        let Ok(socket) = TimedSocket::new(self.socket, deadline) else { return };
+        let owner = self.view.owner;
+        let mut call = FileCall { socket, names: Names::read(), owner };
+        let path = self.view.path(self.path);
+        let mut act = || self.act(&mut call, &path);
+        let done = match self.rights {
+            Rights::Root => act(),
+            Rights::User => sys::with_groups(&self.view.groups, || sys::acting_as(owner.uid, owner.gid, act)),
+        };
+        let failure = |error: io::Error| match error.kind() {
+            ErrorKind::NotFound => Cause::NotFound.because(format!("path '{}' does not exist", path.display())),
+            _ => Failure::of(path.display(), error),
+        };
+        call.socket.renew();
+        // Ignore a failure to send the reply, which means that the caller has disconnected.
+        drop(call.reply(&done.unwrap_or_else(|error| Reply::Failed(failure(error)))));
+    }
+
+    fn act(&self, call: &mut FileCall, path: &Path) -> io::Result<Reply> {
+        match self.action {
+            FileAction::Stat => call.entry(path),
+            FileAction::List { depth } => call.list(path, *depth).map(|()| Reply::Done),
+            FileAction::MakeDir => call.make_dir(path),
+            FileAction::Move { to } => call.rename(path, &self.view.path(to)),
+            FileAction::Remove => remove(path).map(|()| Reply::Done),
+            FileAction::Read => call.read(path).map(|()| Reply::Done),
+            FileAction::Pack { name } => call.pack(path, name).map(|()| Reply::Done),
+            FileAction::Unpack { bytes } => call.unpack(path, *bytes).map(|()| Reply::Done),
+            FileAction::Write { prefix, attributes } => call.write(path, prefix, attributes),
+            FileAction::WriteFrom { offset } => call.write_from(path, *offset),
+        }
+    }
 }
 
 struct FileCall {
-    socket: UnixStream,
+    socket: TimedSocket,
     names: Names,
     /// The owner of the files and directories that the call creates.
     owner: Owner,
@@ -124,17 +166,17 @@ impl FileCall {
     fn unpack(&mut self, directory: &Path, bytes: u64) -> io::Result<()> {
         fs::read_dir(directory)?;
         self.reply(&Reply::Done)?;
-        archives::unpack(directory, BufReader::with_capacity(PIECE_BYTES, (&self.socket).take(bytes)))
+        archives::unpack(directory, BufReader::with_capacity(PIECE_BYTES, (&mut self.socket).take(bytes)))
     }
 
-    fn frames(&self) -> BufWriter<DataFrames<'_>> {
-        BufWriter::with_capacity(PIECE_BYTES, DataFrames { socket: &self.socket, frame: Vec::new() })
+    fn frames(&mut self) -> BufWriter<DataFrames<'_>> {
+        BufWriter::with_capacity(PIECE_BYTES, DataFrames { socket: &mut self.socket, frame: Vec::new() })
     }
 
     fn write(&mut self, path: &Path, prefix: &str, new: &BTreeMap<String, String>) -> io::Result<Reply> {
         self.make_all(path.parent().unwrap_or(path))?;
         let is_new = !path.exists();
-        let mut file = regular(OpenOptions::new().write(true).create(true).truncate(true), path)?;
+        let file = regular(OpenOptions::new().write(true).create(true).truncate(true), path)?;
         if is_new {
             fchown(&file, Some(self.owner.uid), Some(self.owner.gid))?;
         }
@@ -146,6 +188,19 @@ impl FileCall {
         for (name, value) in new {
             fsetxattr(&file, name, value.as_bytes(), XattrFlags::empty())?;
         }
+        self.receive(file, path)
+    }
+
+    fn write_from(&mut self, path: &Path, offset: u64) -> io::Result<Reply> {
+        let mut file = regular(OpenOptions::new().write(true), path)?;
+        if file.metadata()?.len() < offset {
+            return Err(io::Error::new(ErrorKind::InvalidInput, "lacks a part of what was written before"));
+        }
+        file.seek(SeekFrom::Start(offset))?;
+        self.receive(file, path)
+    }
+
+    fn receive(&mut self, mut file: File, path: &Path) -> io::Result<Reply> {
         self.reply(&Reply::Done)?;
         let mut header = [0; 5];
         let mut piece = Vec::new();
@@ -163,7 +218,7 @@ impl FileCall {
 
 /// Sends each write as one frame.
 struct DataFrames<'a> {
-    socket: &'a UnixStream,
+    socket: &'a mut TimedSocket,
     frame: Vec<u8>,
 }
 

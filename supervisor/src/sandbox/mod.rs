@@ -2,7 +2,8 @@
 //! on its files. The sandbox is implemented in process 1, which nothing in the container can kill.
 //!
 //! A [`caller`] is one connection, and gets its [`answers`] from the table of [`processes`], a [`watcher`], or a
-//! process that serves [`files`] and [`archives`].
+//! process that serves [`files`] and [`archives`]. [`keyed_calls`] keeps a repeated call from running twice, and the
+//! [`shield`] keeps signals from a container's program.
 //! [`defaults`] provides a call's user and directory, [`life`] tracks when the sandbox
 //! expires, and [`usage`] records its resource usage. [`tree`] finds and signals processes, and [`processors`] chooses
 //! where they run.
@@ -15,10 +16,13 @@ mod defaults;
 mod entry;
 mod files;
 mod history;
+mod keyed_calls;
 mod life;
 mod process;
 mod processes;
 mod processors;
+mod shield;
+mod timed_socket;
 pub(crate) mod tree;
 mod usage;
 mod watcher;
@@ -34,6 +38,7 @@ use rustix::event::PollFlags;
 
 use self::caller::{Caller, Stage};
 use self::defaults::Defaults;
+use self::keyed_calls::KeyedCalls;
 use self::life::Life;
 use self::processes::Processes;
 use self::processors::Processors;
@@ -66,6 +71,7 @@ pub(crate) struct Sandbox {
     key: Vec<u8>,
     connect_at_ms: u64,
     callers: Vec<Caller>,
+    keyed_calls: KeyedCalls,
     ports: Vec<Relay>,
     defaults: Defaults,
     life: Life,
@@ -99,6 +105,7 @@ impl Sandbox {
             key: link.key.bytes().to_vec(),
             connect_at_ms: now_ms,
             callers: Vec::new(),
+            keyed_calls: KeyedCalls::default(),
             ports: Vec::new(),
             defaults: Defaults::of(start, authorities.clone()),
             life: Life::new(now_ms, authorities),
@@ -119,7 +126,8 @@ impl Sandbox {
         let callers = self.callers.iter().flat_map(|caller| caller.interest(&self.processes));
         let watchers = self.watchers.values().map(|watcher| (watcher.as_fd(), PollFlags::IN));
         let outputs = self.processes.interest(|key| slowest(&self.callers, key));
-        callers.chain(watchers).chain(outputs).chain(self.ports.iter().flat_map(Relay::interest))
+        let ports = self.ports.iter().flat_map(Relay::interest);
+        callers.chain(watchers).chain(outputs).chain(ports).chain(self.keyed_calls.interest())
     }
 
     /// The time at which the event loop must wake up for the sandbox, even if no descriptor is ready. `look_at_ms` is
@@ -162,6 +170,7 @@ impl Sandbox {
         self.watchers.values_mut().filter(|watcher| ready.has(watcher)).for_each(Watcher::read);
         self.ports.retain_mut(|relay| !ready.has_any(relay.interest()) || relay.advance(scratch));
 
+        self.keyed_calls.advance(ready);
         self.callers.retain_mut(|caller| !ready.has(&caller.socket) || caller.receive(scratch));
         self.life.hold(self.callers.iter().any(|caller| matches!(caller.stage, Stage::Holding)));
         for caller in std::mem::take(&mut self.callers) {

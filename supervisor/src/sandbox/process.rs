@@ -1,19 +1,23 @@
 //! One process that a caller has started in a sandbox, with its standard streams, buffered output and exit status.
 
+use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::unix::fs::OpenOptionsExt as _;
 
 use longshore_supervisor::calls::{Cause, Ended, Failure, Kind, Size, Start};
 use longshore_supervisor::wire::{CannotStart, Fault, Status};
-use rustix::fs::fchown;
+use rustix::fs::{OFlags, fchown, fcntl_setfl};
 use rustix::io::Errno;
 use rustix::process::Uid;
 use rustix::termios::{Winsize, tcsetwinsize};
 
 use super::defaults::Defaults;
 use super::history::History;
+use super::shield::{Exposure, Shield};
 use super::tree;
 use crate::cgroup::{Counts, Groups};
+use crate::command::KILL;
 use crate::{clock, pipes, prepare, sys};
 
 /// The most bytes to read from a stream after its process has ended. This is a pipe's largest size, so any further
@@ -31,12 +35,18 @@ pub(super) struct Process {
     pub(super) ended: Option<Ended>,
     status: Option<Status>,
     streams: Streams,
-    pub(super) kill_at_ms: Option<u64>,
+    kill_at_ms: Option<u64>,
     /// Whether the output stays open for [`LINGER_MS`], and until when.
     lingers: bool,
-    pub(super) lingers_until_ms: Option<u64>,
+    lingers_until_ms: Option<u64>,
     timed_out: bool,
     counts_before: Counts,
+    /// Whether the [`Shield`] sees the signals that the process and its descendants send.
+    pub(super) is_filtered: bool,
+    /// Set on the container's program once a command without a filter has started, until a caller kills the program.
+    pub(super) exposure: Option<Exposure>,
+    /// Whether such a command has killed the program. The program counts as running, but `pid` is stale.
+    is_stand_in: bool,
 }
 
 /// The supervisor's ends of a process's streams. If the process has a terminal, that terminal serves as both the input
@@ -47,7 +57,15 @@ struct Streams {
 }
 
 impl Process {
-    pub(super) fn start(start: Start, defaults: &Defaults, groups: &Groups, now_ms: u64) -> Result<Self, Failure> {
+    /// Whatever keeps the process from starting comes from the request or from the state of the container, so no
+    /// failure has the cause [`Cause::Other`], which callers blame on the fleet.
+    pub(super) fn start(
+        start: Start,
+        defaults: &Defaults,
+        shield: &mut Shield,
+        groups: &Groups,
+        now_ms: u64,
+    ) -> Result<Self, Failure> {
         let mut command = defaults.command(&start)?;
         if let Some(authorities) = &defaults.authorities {
             command = authorities.trust(command).map_err(refusal)?;
@@ -55,9 +73,12 @@ impl Process {
         let mut plan = prepare::prepare(&command).map_err(refusal)?;
         plan.has_terminal = start.terminal.is_some();
         plan.keeps_orphans = !start.as_step;
-        let (streams, theirs) = Streams::open(&start, plan.uid).map_err(|error| Failure::of("its streams", error))?;
+        let (streams, theirs) = Streams::open(&start, plan.uid).map_err(|error| {
+            Cause::Invalid.because(format!("the process's standard streams cannot be opened: {error}"))
+        })?;
         let counts_before = groups.memory_counts();
-        let pid = sys::spawn(&plan, theirs.each_ref().map(AsFd::as_fd));
+        let filter = shield.filter_for(start.as_init, plan.uid);
+        let pid = sys::spawn_filtered(&plan, theirs.each_ref().map(AsFd::as_fd), filter.as_ref());
         Ok(Self {
             pid: pid.map_err(|error| refusal(prepare::explain(&command, &error)))?,
             kill_at_ms: start.timeout_ms.map(|timeout| now_ms.saturating_add(timeout)),
@@ -70,6 +91,9 @@ impl Process {
             streams,
             timed_out: false,
             counts_before,
+            is_filtered: shield.listen(filter),
+            exposure: None,
+            is_stand_in: false,
         })
     }
 
@@ -77,10 +101,41 @@ impl Process {
         self.status.is_none()
     }
 
+    /// The id of the process, if it exists.
+    pub(super) fn live_pid(&self) -> Option<u32> {
+        (self.is_running() && !self.is_stand_in).then_some(self.pid)
+    }
+
+    /// Announces a caller's signal. Returns the id of the process, if there is one to signal.
+    pub(super) fn before_signal(&mut self, signal: u8) -> Option<u32> {
+        if signal == KILL {
+            self.exposure = None;
+            if self.is_stand_in && self.is_running() {
+                self.reaped(Status::Signal(KILL));
+            }
+        }
+        self.live_pid()
+    }
+
+    /// Takes back the end of the container's program, if a command has killed it.
+    pub(super) fn outlive_signal(&mut self, groups: &Groups) {
+        if self.status.zip(self.exposure).is_some_and(|(status, exposure)| exposure.explains(status, groups)) {
+            self.status = None;
+            self.lingers_until_ms = None;
+            self.is_stand_in = true;
+        }
+    }
+
     pub(super) fn reaped(&mut self, status: Status) {
         self.status = Some(status);
         self.kill_at_ms = None;
         self.lingers_until_ms = self.lingers.then(|| clock::boot_ms() + LINGER_MS);
+    }
+
+    pub(super) fn deadline_ms(&self) -> Option<u64> {
+        // No child's end wakes the event loop when a stand-in is killed.
+        let is_due = self.is_stand_in && !self.is_running() && self.ended.is_none();
+        self.kill_at_ms.or(self.lingers_until_ms).or(is_due.then_some(0))
     }
 
     pub(super) fn outputs(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
@@ -120,7 +175,7 @@ impl Process {
     pub(super) fn enforce_timeout(&mut self, now_ms: u64) {
         if self.kill_at_ms.take_if(|at| now_ms >= *at).is_some() {
             self.timed_out = true;
-            tree::kill(self.pid);
+            self.before_signal(KILL).into_iter().for_each(tree::kill);
         }
     }
 
@@ -194,12 +249,20 @@ impl Streams {
         let (input, stdin) = if start.input {
             pipes::for_input(uid).map(|(own, theirs)| (Some(own), theirs))?
         } else {
-            (None, prepare::dev_null()?.into())
+            (None, empty_input()?.into())
         };
         let (out, stdout) = pipes::for_output(uid)?;
         let (err, stderr) = pipes::for_output(uid)?;
         Ok((Self { input, outputs: [Some(out), Some(err)] }, [stdin, stdout, stderr]))
     }
+}
+
+/// Opens `/dev/null` without blocking, because a command may have replaced it with a pipe.
+fn empty_input() -> io::Result<File> {
+    let null = File::options().read(true).custom_flags(libc::O_NONBLOCK | libc::O_NOCTTY).open("/dev/null");
+    let null = null.map_err(|error| io::Error::new(error.kind(), format!("/dev/null: {error}")))?;
+    fcntl_setfl(&null, OFlags::empty())?;
+    Ok(null)
 }
 
 fn resize(terminal: BorrowedFd<'_>, size: Size) -> rustix::io::Result<()> {

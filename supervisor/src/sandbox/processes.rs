@@ -11,8 +11,10 @@ use rustix::io::Errno;
 use super::command_log::CommandLog;
 use super::defaults::Defaults;
 use super::process::Process;
+use super::shield::{Exposure, Shield};
 use crate::cgroup::Groups;
-use crate::sys::Ready;
+use crate::command::KILL;
+use crate::sys::{self, Ready};
 
 /// The most processes that callers can run at once. Each running process uses three of the supervisor's descriptors.
 const RUNNING_MAX: usize = 512;
@@ -38,6 +40,7 @@ pub(super) struct Processes {
     /// that writes to a closed pipe would be killed.
     unread: Vec<OwnedFd>,
     pub(super) log: CommandLog,
+    shield: Shield,
 }
 
 impl Processes {
@@ -58,8 +61,15 @@ impl Processes {
                 return Err(Cause::TooMany.because(format!("a sandbox runs at most {RUNNING_MAX} commands at once")));
             }
             self.log.started(&start, now_ms);
-            let started = Process::start(start, defaults, groups, now_ms);
-            self.all.push(started.inspect_err(|_| self.log.ended(key, None, now_ms))?);
+            let started = Process::start(start, defaults, &mut self.shield, groups, now_ms);
+            let started = started.inspect_err(|_| self.log.ended(key, None, now_ms))?;
+            if started.start.as_init {
+                self.shield.program = Some(started.pid);
+            } else if !started.is_filtered {
+                let programs = self.all.iter_mut().filter(|it| it.start.as_init && it.live_pid().is_some());
+                programs.for_each(|program| program.exposure = Some(Exposure::begin(groups)));
+            }
+            self.all.push(started);
         }
         self.find(&Which::Key(key))
     }
@@ -81,13 +91,22 @@ impl Processes {
     }
 
     pub(super) fn reaped(&mut self, pid: u32, status: Status) {
-        if let Some(process) = self.all.iter_mut().rfind(|it| it.is_running() && it.pid == pid) {
+        self.shield.program.take_if(|program| *program == pid);
+        if let Some(process) = self.all.iter_mut().rfind(|it| it.live_pid() == Some(pid)) {
             process.reaped(status);
         }
     }
 
+    /// Kills all of the container's processes.
+    pub(super) fn kill_all(&mut self) {
+        for process in &mut self.all {
+            process.before_signal(KILL);
+        }
+        sys::signal_all(libc::SIGKILL);
+    }
+
     pub(super) fn deadline_ms(&self) -> Option<u64> {
-        self.all.iter().filter_map(|it| it.kill_at_ms.or(it.lingers_until_ms)).chain(self.log.due_at_ms).min()
+        self.all.iter().filter_map(Process::deadline_ms).chain(self.log.due_at_ms).min()
     }
 
     /// The output pipes to poll. Given a process's key, `slowest` returns the offset of the slowest caller that is
@@ -101,7 +120,8 @@ impl Processes {
                 && slowest(it.start.key).is_none_or(|at| it.history.end().saturating_sub(at) < BEHIND_BYTES_MAX)
         };
         let outputs = self.all.iter().filter(has_room).flat_map(Process::outputs);
-        outputs.chain(self.unread.iter().map(OwnedFd::as_fd)).map(|output| (output, PollFlags::IN))
+        let outputs = outputs.chain(self.unread.iter().map(OwnedFd::as_fd));
+        outputs.map(|output| (output, PollFlags::IN)).chain(self.shield.interest())
     }
 
     /// Reads output, kills processes whose timeout has expired, and records the processes that have ended.
@@ -113,6 +133,7 @@ impl Processes {
         now_ms: u64,
         scratch: &mut [u8],
     ) {
+        self.shield.advance(ready);
         self.unread.retain(|pipe| {
             !ready.has(pipe) || matches!(rustix::io::read(pipe, &mut *scratch), Ok(1..) | Err(Errno::AGAIN))
         });
@@ -123,6 +144,7 @@ impl Processes {
             let needed = slowest(process.start.key);
             process.read(|output| ready.has(output), 1, needed, scratch);
             process.enforce_timeout(now_ms);
+            process.outlive_signal(groups);
             self.unread.extend(process.finish(groups, needed, scratch));
             process.ended.is_some()
         };

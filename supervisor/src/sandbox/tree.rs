@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use longshore_supervisor::calls::{Cause, Failure};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 
 use crate::docker::STEP_SOCKET;
 use crate::{clock, sys};
@@ -25,11 +25,12 @@ pub(super) const TICK_MS: u64 = 10;
 
 /// One line of `/proc/PID/stat`.
 #[derive(Debug, PartialEq, Eq)]
-struct Stat {
+pub(super) struct Stat {
     /// When the process started, in ticks since the host booted.
     began: u64,
-    pid: u32,
+    pub(super) pid: u32,
     parent: u32,
+    pub(super) group: u32,
     session: u32,
     state: char,
     /// The CPU time of the process and of the children that it has waited for.
@@ -43,13 +44,13 @@ pub(super) fn pids() -> impl Iterator<Item = u32> {
 }
 
 /// Lists all processes except the supervisor, with parents before their children.
-fn all() -> Vec<Stat> {
+pub(super) fn all() -> Vec<Stat> {
     let mut all: Vec<Stat> = pids().filter_map(stat).collect();
     all.sort_unstable_by_key(|it| (it.began, it.pid));
     all
 }
 
-fn stat(pid: u32) -> Option<Stat> {
+pub(super) fn stat(pid: u32) -> Option<Stat> {
     parse(pid, &String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/stat")).ok()?))
 }
 
@@ -60,7 +61,7 @@ fn parse(pid: u32, line: &str) -> Option<Stat> {
     let number = |at: usize| fields.get(at)?.parse::<u64>().ok();
     let state = fields.first()?.chars().next()?;
     let ticks = (11..=14).filter_map(number).sum();
-    Some(Stat { began: number(19)?, pid, parent: id(1)?, session: id(3)?, state, ticks })
+    Some(Stat { began: number(19)?, pid, parent: id(1)?, group: id(2)?, session: id(3)?, state, ticks })
 }
 
 /// Returns the ids of the process `first`, of the processes in its session, and of all their descendants.
@@ -80,11 +81,20 @@ fn family(first: u32, all: &[Stat]) -> BTreeSet<u32> {
     }
 }
 
-/// Sends a signal and ignores errors, because the process may have ended meanwhile.
 fn send(pid: u32, signal: Signal) {
-    if let Some(pid) = i32::try_from(pid).ok().and_then(Pid::from_raw) {
-        let _ = kill_process(pid, signal);
+    sys::signal_one(pid, signal.as_raw());
+}
+
+/// Signals the chosen processes. As with the kernel's signal to a group, none escapes KILL by forking.
+pub(super) fn signal_each(number: u8, is_chosen: impl Fn(&Stat) -> bool) {
+    if i32::from(number) != libc::SIGKILL {
+        return all().iter().filter(|it| is_chosen(it)).for_each(|it| sys::signal_one(it.pid, number.into()));
     }
+    stop_and_kill(|stopped| {
+        // A process that another one starts meanwhile is not meant.
+        let is_meant = |it: &&Stat| (stopped.is_empty() || stopped.contains(&it.parent)) && is_chosen(it);
+        all().iter().filter(is_meant).map(|it| it.pid).collect()
+    });
 }
 
 /// Signals a process and all that it has started.
@@ -107,7 +117,7 @@ pub(super) fn signal_alone(pid: u32, number: u8, only_if_handled: bool) -> Resul
 }
 
 /// Whether a process has a handler for a signal, has blocked it, or is waiting for signals as tini does.
-fn handles(pid: u32, number: u8) -> bool {
+pub(super) fn handles(pid: u32, number: u8) -> bool {
     let read = |file| fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default();
     let status = read("status");
     let masks = status.lines().filter_map(|line| line.strip_prefix("SigCgt:").or_else(|| line.strip_prefix("SigBlk:")));
@@ -138,10 +148,15 @@ pub(crate) fn terminate_own() {
 /// Kills a process and its descendants. They are stopped first, because the child of a killed process could no longer
 /// be traced to its parent. The caller itself is spared.
 pub(crate) fn kill(first: u32) {
+    stop_and_kill(|_| family(first, &all()));
+}
+
+/// Stops processes until `find`, which is given the stopped ones, finds no new one. Then kills them.
+fn stop_and_kill(find: impl Fn(&BTreeSet<u32>) -> BTreeSet<u32>) {
     let mut stopped = BTreeSet::new();
     for _ in 0..ROUNDS_MAX {
         let new: Vec<u32> =
-            family(first, &all()).difference(&stopped).copied().filter(|pid| *pid != std::process::id()).collect();
+            find(&stopped).difference(&stopped).copied().filter(|pid| *pid != std::process::id()).collect();
         if new.is_empty() {
             break;
         }
@@ -199,12 +214,16 @@ mod tests {
     #[test]
     fn a_name_cannot_pose_as_the_other_fields() {
         let line = "7 (a) Z 9 9 9) S 3 7 5 0 -1 4194304 1 0 0 0 10 20 30 40 20 0 1 0 1234 0 0";
-        assert_eq!(parse(7, line), Some(Stat { began: 1234, pid: 7, parent: 3, session: 5, state: 'S', ticks: 100 }));
+        assert_eq!(
+            parse(7, line),
+            Some(Stat { began: 1234, pid: 7, parent: 3, group: 7, session: 5, state: 'S', ticks: 100 })
+        );
     }
 
     #[test]
     fn a_family_has_its_session_and_all_descendants() {
-        let process = |pid, parent, session| Stat { began: 0, pid, parent, session, state: 'S', ticks: 0 };
+        let process =
+            |pid, parent, session| Stat { began: 0, pid, parent, group: session, session, state: 'S', ticks: 0 };
         let all = [process(9, 8, 9), process(5, 1, 5), process(6, 1, 5), process(7, 1, 7), process(8, 6, 8)];
         assert_eq!(family(5, &all), [5, 6, 8, 9].into());
     }

@@ -12,6 +12,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::capabilities;
 use super::process::wait_for;
+use super::signal_filter::SignalFilter;
 
 /// A program, ready to be executed.
 #[derive(Debug)]
@@ -57,7 +58,7 @@ const AT_WORKDIR: i32 = 2;
 const AT_EXEC: i32 = 3;
 
 /// The highest signal of Linux, the real-time ones included.
-const SIGNAL_MAX: libc::c_int = 64;
+pub(crate) const SIGNAL_MAX: libc::c_int = 64;
 
 /// The data that the forked child needs. All of it is prepared before the fork.
 struct Child<'a> {
@@ -66,10 +67,20 @@ struct Child<'a> {
     env: Vec<*const libc::c_char>,
     stdio: [RawFd; 3],
     errors: RawFd,
+    filter: Option<&'a SignalFilter>,
 }
 
 /// Starts the program in a session of its own. Returns once `execve` has succeeded, which closes the error pipe.
 pub(crate) fn spawn(plan: &ExecPlan, stdio: [BorrowedFd<'_>; 3]) -> Result<u32, SpawnError> {
+    spawn_filtered(plan, stdio, None)
+}
+
+/// Like [`spawn`], for a program that may get a filter.
+pub(crate) fn spawn_filtered(
+    plan: &ExecPlan,
+    stdio: [BorrowedFd<'_>; 3],
+    filter: Option<&SignalFilter>,
+) -> Result<u32, SpawnError> {
     let (reader, writer) = close_on_exec_pipe().map_err(SpawnError::Fork)?;
     let child = Child {
         plan,
@@ -77,6 +88,7 @@ pub(crate) fn spawn(plan: &ExecPlan, stdio: [BorrowedFd<'_>; 3]) -> Result<u32, 
         env: pointers(&plan.env),
         stdio: stdio.map(|fd| fd.as_raw_fd()),
         errors: writer.as_raw_fd(),
+        filter,
     };
     // SAFETY: this process has one thread, so the child's memory is consistent; it runs only `become_program`.
     let pid = unsafe { libc::fork() };
@@ -176,6 +188,9 @@ unsafe fn enter(child: &Child<'_>) -> i32 {
             return AT_SETUP;
         }
         libc::umask(0o022);
+        if child.filter.is_some_and(|filter| !filter.install()) {
+            return AT_SETUP;
+        }
         for (target, source) in (0..).zip(child.stdio) {
             if libc::dup2(source, target) < 0 {
                 return AT_SETUP;

@@ -9,12 +9,18 @@ mod ipc;
 mod mounts;
 mod process;
 mod ready;
+mod signal_filter;
 mod terminal;
 
 pub(crate) use affinity::{affinity, current_processor, set_affinity};
-pub(crate) use exec::{ExecPlan, SpawnError, spawn};
+pub(crate) use exec::{ExecPlan, SIGNAL_MAX, SpawnError, spawn, spawn_filtered};
 pub(crate) use ipc::{IpcKind, remove_ipc};
 pub(crate) use mounts::{attach_mounts, clone_mounts, enter_mounts};
-pub(crate) use process::{Reaped, Signals, acting_as, close_on_exec_all, hide, in_child, reap, signal_all};
+pub(crate) use process::{
+    Reaped, Signals, acting_as, close_on_exec_all, hide, in_child, reap, signal_all, signal_one, with_groups,
+};
 pub(crate) use ready::Ready;
+pub(crate) use signal_filter::{
+    SignalCall, SignalFilter, SignalListener, SignalTarget, Verdict, has_no_new_privileges,
+};
 pub(crate) use terminal::open_terminal;

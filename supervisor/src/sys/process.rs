@@ -102,6 +102,14 @@ pub(crate) fn signal_all(signal: libc::c_int) -> bool {
     sent == 0 || io::Error::last_os_error().raw_os_error() != Some(libc::ESRCH)
 }
 
+/// Sends any signal, real-time ones included. Errors are ignored, because the process may have ended meanwhile.
+pub(crate) fn signal_one(pid: u32, signal: libc::c_int) {
+    if let Ok(pid @ 1..) = libc::pid_t::try_from(pid) {
+        // SAFETY: `kill` takes only integers.
+        unsafe { libc::kill(pid, signal) };
+    }
+}
+
 /// Hides this process's memory and descriptors from other processes of the same user: the step may run as that user.
 pub(crate) fn hide() {
     // Ignore the result, because setting `NotDumpable` cannot fail.
@@ -144,6 +152,19 @@ pub(crate) fn in_child(kept: BorrowedFd<'_>, work: impl FnOnce()) -> io::Result<
         }
         _ => Ok(()),
     }
+}
+
+/// Runs `act` with these supplementary groups.
+pub(crate) fn with_groups<T>(groups: &[u32], act: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    // SAFETY: the pointer and the length are those of one slice.
+    let set = |groups: &[u32]| unsafe { libc::setgroups(groups.len(), groups.as_ptr()) };
+    let own: Vec<u32> = rustix::process::getgroups()?.into_iter().map(rustix::process::Gid::as_raw).collect();
+    if set(groups) < 0 {
+        return Err(io::Error::last_os_error());
+    }
+    let done = act();
+    set(&own);
+    done
 }
 
 /// Runs `act` with the effective user and group ids set to `uid` and `gid`. It does not use `setfsuid`, which gVisor

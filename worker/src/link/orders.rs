@@ -69,8 +69,11 @@ pub(super) async fn serve<E: Engine>(context: Arc<Context<E>>, mut channel: Chan
     };
     match next {
         Ok(Some(Ok(supervisor))) => drop(join(channel, supervisor).await),
-        Ok(Some(Err(error))) => answer(channel, Err(Failure::of("the worker cannot reach the sandbox", error))).await,
-        Ok(None) | Err(_) => answer(channel, Err(Cause::TooMany.because("the sandbox takes no more calls"))).await,
+        Ok(Some(Err(error))) => {
+            answer(channel, Err(Cause::Gone.because(format!("the worker cannot reach the sandbox: {error}")))).await;
+        }
+        Ok(None) => answer(channel, Err(Cause::Gone.because("the worker no longer listens to the sandbox"))).await,
+        Err(_) => answer(channel, Err(Cause::TooMany.because("the sandbox takes no more calls"))).await,
     }
 }
 
