@@ -13,7 +13,7 @@ from typing import IO, Any, Literal
 import anyio
 import httpx
 
-from .coordinator import check, error_from
+from .coordinator import SANDBOX_FAILED, check, error_from
 from .errors import CommandTimeoutError, FleetError, RefusedError
 
 Stream = Literal["stdout", "stderr"]
@@ -25,8 +25,8 @@ INPUT_BYTES = 1 << 20
 HEADER_BYTES = 5
 # How long a cancelled caller is held up to kill its command.
 KILL_TIMEOUT_S = 5
-# The command's own faults, such as an unknown program, user or directory.
-CANNOT_START = {"invalid_argument", "unauthenticated", "permission_denied", "resource_exhausted"}
+# The exit code of a killed process.
+KILLED = 137
 # E2B's protocol has no event for lost output, so the coordinator sends this text as an event of its own.
 GAP_NOTICE = re.compile(rb"longshore: \d+ bytes of output are missing here.*\n")
 
@@ -63,9 +63,12 @@ class Execution:
         except RefusedError as error:
             if error.code == "deadline_exceeded":
                 raise CommandTimeoutError(str(error)) from None
-            if self.pid is not None or error.code not in CANNOT_START:
+            # A result that has gone missing counts against the fleet, and so does the page of a proxy.
+            if isinstance(error.code, int) or (self.pid is not None and error.code != SANDBOX_FAILED):
                 raise FleetError(str(error)) from None
             await self.on_output("stderr", str(error).encode())
+            if error.code == SANDBOX_FAILED:
+                return KILLED
             return 126 if os.strerror(errno.EACCES) in str(error) else 127
         except anyio.get_cancelled_exc_class():
             if self.pid is not None and not self.command.outlives_caller:

@@ -24,6 +24,8 @@ RETRY_PAUSE_S = 1
 OUTAGE_STATUSES = {408, 502, 503, 504}
 # The status for a lost sandbox, and the RPC codes for one that is lost, unreachable or has ended.
 FAULT_CODES = {410, "internal", "unavailable"}
+# The code of an error about a sandbox that has ended by its own doing, for example at its `disk` limit.
+SANDBOX_FAILED = "sandbox_failed"
 LOOPBACK_HOSTS = {"localhost", "127.0.0.1", "::1"}
 
 # Loading the certificates blocks the event loop, so all sandboxes share them.
@@ -114,7 +116,7 @@ class Coordinator:
         """Returns the answer's JSON. The request must be idempotent, because it is repeated during an outage."""
         url = self.endpoint.api_url + path
         headers = self.credentials | ({"Idempotency-Key": idempotency_key} if idempotency_key else {})
-        response = await self._retrying(lambda: self.http.request(method, url, headers=headers, **options))
+        response = await self.retrying(lambda: self.http.request(method, url, headers=headers, **options))
         return response.json() if response.content else None
 
     async def download(self, path: str, file: IO[bytes], **options: Any) -> None:
@@ -132,10 +134,11 @@ class Coordinator:
                     await response.aread()
             return response
 
-        await self._retrying(send)
+        await self.retrying(send)
         file.seek(0)
 
-    async def _retrying(self, send: Callable[[], Awaitable[httpx.Response]]) -> httpx.Response:
+    async def retrying(self, send: Callable[[], Awaitable[httpx.Response]]) -> httpx.Response:
+        """Repeats an idempotent request during an outage, and raises the error in its response."""
         # The time until a connection breaks is not counted: the coordinator may have spent it on a long build.
         outage_s = 0.0
         while outage_s < self.outage_max_s:
@@ -165,7 +168,8 @@ def check(response: httpx.Response) -> None:
         error = error_from(response.json())
     except (ValueError, KeyError, TypeError):
         error = RefusedError(f"HTTP {response.status_code}: {response.text[:200]}", response.status_code)
-    raise FleetError(str(error)) if response.is_server_error else error
+    is_own_doing = isinstance(error, RefusedError) and error.code == SANDBOX_FAILED
+    raise FleetError(str(error)) if response.is_server_error and not is_own_doing else error
 
 
 def error_from(body: dict[str, Any]) -> FleetError | RefusedError:
@@ -173,6 +177,8 @@ def error_from(body: dict[str, Any]) -> FleetError | RefusedError:
         # The routes below /v1 answer with problem details.
         message, hint = body["error"]["message"], body["error"].get("hint")
         return RefusedError(f"{message}\nhint: {hint}" if hint else message, body["status"])
+    if body.get("sandboxFailed"):
+        return RefusedError(body["message"], SANDBOX_FAILED)
     return FleetError(body["message"]) if body["code"] in FAULT_CODES else RefusedError(body["message"], body["code"])
 
 

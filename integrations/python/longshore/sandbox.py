@@ -11,8 +11,9 @@ import anyio
 import httpx
 
 from .commands import Command, Execution, OutputHandler
-from .coordinator import RETRY_PAUSE_S, TIMEOUT, Coordinator, tls_context, warn_once
+from .coordinator import RETRY_PAUSE_S, SANDBOX_FAILED, TIMEOUT, Coordinator, tls_context, warn_once
 from .errors import FleetError, RefusedError
+from .files import FileCall
 from .project import Project
 from .uploads import Uploads
 
@@ -100,6 +101,11 @@ class Sandbox:
             await self._wait_for_coordinator()
             return await execution.run()
 
+    async def on_file(self, call: FileCall) -> Any:
+        """Raises an `OSError` for what the container's files do not allow."""
+        with self._recording_faults():
+            return await call.send(self._coordinator, self.id_of(call.service))
+
     async def set_network(self, network: Network) -> None:
         with self._recording_faults():
             await self._request("PUT", "/network", json=network.json())
@@ -137,7 +143,8 @@ class Sandbox:
         except RefusedError as error:
             if error.code == httpx.codes.NOT_FOUND:
                 raise FleetError(str(error)) from None
-            raise
+            if error.code != SANDBOX_FAILED:
+                raise
 
     @contextlib.contextmanager
     def _recording_faults(self) -> Iterator[None]:

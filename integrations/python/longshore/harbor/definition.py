@@ -33,6 +33,9 @@ class ComposeDefinition(BaseEnvironment):
         defaults |= {"command": ["sh", "-c", "sleep infinity"], "cpus": self._effective_cpus}
         if self._effective_memory_mb:
             defaults["mem_limit"] = f"{self._effective_memory_mb}m"
+        # As in Docker mode, the log directories are mounts, so an agent cannot remove what its reward is written into.
+        logs = [path for path in LOG_DIRECTORIES.values() if path in self._mount_targets()]
+        defaults["volumes"] = [f"./.longshore{path}:{path}" for path in logs]
         environment = {name: compose.escape(value) for name, value in self._startup_env().items()}
         layers = [
             {"services": {MAIN: defaults}},

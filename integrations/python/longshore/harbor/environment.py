@@ -1,7 +1,8 @@
 """Implements Harbor's interface of an environment."""
 
 import contextlib
-from collections.abc import Iterator
+import tarfile
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any, ClassVar
 from uuid import UUID
@@ -11,14 +12,16 @@ import anyio.to_thread
 from harbor.environments.base import ExecResult, SandboxBuildFailedError
 from harbor.environments.capabilities import EnvironmentCapabilities, EnvironmentResourceCapabilities
 from harbor.models.task.config import NetworkMode, NetworkPolicy
+from harbor.utils.path_filter import filter_paths_by_patterns
 
 from ..commands import Command, OutputHandler, Stream
 from ..coordinator import Endpoint
 from ..errors import FleetError, RefusedError
+from ..files import FileCall
 from ..sandbox import Network, Sandbox, SandboxSpec
 from ..uploads import Uploads
 from .definition import ComposeDefinition
-from .transfer import Transfer
+from .transfer import Transfer, without
 
 
 class RuntimeRequestError(FleetError):
@@ -132,10 +135,10 @@ class LongshoreEnvironment(ComposeDefinition):
         await self._capture(Command(["/bin/sh", "-c", "kill -9 -1"], service, cwd="/", user="0"))
 
     async def upload_file(self, source_path: Path | str, target_path: str) -> None:
-        await Transfer(self._run).upload_file(Path(source_path), target_path)
+        await Transfer(self._on_file).upload_file(Path(source_path), target_path)
 
     async def upload_dir(self, source_dir: Path | str, target_dir: str) -> None:
-        await Transfer(self._run).upload_dir(Path(source_dir), target_dir)
+        await Transfer(self._on_file).upload_dir(Path(source_dir), target_dir)
 
     async def download_file(self, source_path: str, target_path: Path | str) -> None:
         await self.service_download_file(source_path, target_path)
@@ -146,12 +149,43 @@ class LongshoreEnvironment(ComposeDefinition):
     async def service_download_file(
         self, source_path: str, target_path: Path | str, *, service: str | None = None
     ) -> None:
-        await Transfer(self._run, service).download_file(source_path, Path(target_path))
+        await Transfer(self._on_file, service).download_file(source_path, Path(target_path))
 
     async def service_download_dir(
         self, source_dir: str, target_dir: Path | str, *, service: str | None = None
     ) -> None:
-        await Transfer(self._run, service).download_dir(source_dir, Path(target_dir))
+        await Transfer(self._on_file, service).download_dir(source_dir, Path(target_dir))
+
+    # Harbor's own versions of the following methods run the image's `tar`, `find` and `test`.
+
+    async def download_dir_filtered(
+        self,
+        *,
+        source_dir: str,
+        target_dir: Path | str,
+        include: Sequence[str] | None = None,
+        exclude: Sequence[str] | None = None,
+        protect: Sequence[str] | None = None,
+    ) -> None:
+        def is_wanted(member: tarfile.TarInfo) -> bool:
+            name = member.name.removeprefix("./")
+            matches = filter_paths_by_patterns([name], include=include, exclude=exclude)
+            return member.isfile() and (bool(matches) or name in (protect or ()))
+
+        await Transfer(self._on_file).download_dir(source_dir, Path(target_dir), is_wanted)
+
+    async def download_dir_with_exclusions(
+        self, *, source_dir: str, target_dir: Path | str, exclude: list[str]
+    ) -> None:
+        await self.service_download_dir_with_exclusions(source_dir=source_dir, target_dir=target_dir, exclude=exclude)
+
+    async def service_download_dir_with_exclusions(
+        self, *, source_dir: str, target_dir: Path | str, exclude: list[str], service: str | None = None
+    ) -> None:
+        await Transfer(self._on_file, service).download_dir(source_dir, Path(target_dir), without(exclude))
+
+    async def service_is_dir(self, path: str, *, service: str | None = None, user: str | int | None = None) -> bool:
+        return await Transfer(self._on_file, service).kind_of(path) == "directory"
 
     async def _apply_network_policy(self, network_policy: NetworkPolicy) -> None:
         with _faults_for_harbor():
@@ -178,6 +212,10 @@ class LongshoreEnvironment(ComposeDefinition):
     async def _run(self, command: Command, on_output: OutputHandler) -> int:
         with _faults_for_harbor():
             return await self._started().run(command, on_output)
+
+    async def _on_file(self, call: FileCall) -> Any:
+        with _faults_for_harbor():
+            return await self._started().on_file(call)
 
     def _started(self) -> Sandbox:
         if self._sandbox is None:

@@ -1,93 +1,102 @@
 """Copies files to and from a container, with their modes, as `docker compose cp` does."""
 
+import contextlib
+import posixpath
 import shutil
-import stat
 import tarfile
 import tempfile
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from fnmatch import fnmatchcase
 from pathlib import Path
-from typing import IO, BinaryIO, cast
+from typing import IO, Any
 
 import anyio.to_thread
-from harbor.environments.tar_transfer import extract_dir, tar_pack_succeeded
 
-from ..commands import Command, OutputHandler, Stream
+from ..files import FileCall
 from ..uploads import owned_by_root
 
-# The arguments are the target, the source's name for a target that is a directory, and the mode.
-WRITE_FILE = """
-case $1 in */) mkdir -p -- "$1" ;; ?*/*) mkdir -p -- "${1%/*}" ;; esac
-if [ -d "$1" ]; then file=$1/$2; else file=$1; fi
-cat >"$file" && chmod "$3" -- "$file"
-"""
-READ_FILE = 'stat -L -c %a -- "$1" && cat -- "$1"'
-WRITE_DIRECTORY = 'mkdir -p -- "$1" && tar -xf - -C "$1"'
-READ_DIRECTORY = 'tar -cf - -C "$1" .'
+Selection = Callable[[tarfile.TarInfo], bool]
 
 
 @dataclass
 class Transfer:
     """The files of one service."""
 
-    run: Callable[[Command, OutputHandler], Awaitable[int]]
+    send: Callable[[FileCall], Awaitable[Any]]
     service: str | None = None
 
     async def upload_file(self, source: Path, target: str) -> None:
-        mode = stat.S_IMODE(source.stat().st_mode)
-        with source.open("rb") as file:
-            await self._script(WRITE_FILE, target, source.name, f"{mode:o}", stdin=file)
+        if target.endswith("/") or await self.kind_of(target) == "directory":
+            target = posixpath.join(target, source.name)
+        directory, name = posixpath.split(target)
+        await self._upload({name: source.resolve()}, directory)
 
     async def upload_dir(self, source: Path, target: str) -> None:
-        with tempfile.TemporaryFile() as archive:
-            await anyio.to_thread.run_sync(_pack, source, archive)
-            archive.seek(0)
-            await self._script(WRITE_DIRECTORY, target, stdin=archive)
+        """The directory itself is left out, so that an existing target keeps its owner and mode."""
+        await self._upload({child.name: child for child in sorted(source.iterdir())}, target)
 
     async def download_file(self, source: str, target: Path) -> None:
         if target.is_dir():
             target /= Path(source).name
         with tempfile.TemporaryFile() as received:
-            await self._script(READ_FILE, source, stdout=received)
-            received.seek(0)
-            await anyio.to_thread.run_sync(_save, received, target)
+            reply = await self._call(source, "read", sink=received)
+            await anyio.to_thread.run_sync(_save, received, target, reply["entry"]["mode"])
 
-    async def download_dir(self, source: str, target: Path) -> None:
+    async def download_dir(self, source: str, target: Path, is_wanted: Selection = lambda _: True) -> None:
+        entry = (await self._call(source, "stat"))["entry"]
+        if entry["kind"] != "directory":
+            raise NotADirectoryError(f"{source} is not a directory")
         with tempfile.TemporaryFile() as archive:
-            await self._script(READ_DIRECTORY, source, stdout=archive)
-            archive.seek(0)
-            # Harbor skips the entries that would lead out of the target.
-            await anyio.to_thread.run_sync(extract_dir, cast(BinaryIO, archive), target)
+            await self._call(entry["target"] or source, {"pack": {"name": "."}}, sink=archive)
+            await anyio.to_thread.run_sync(_extract, archive, target, is_wanted)
 
-    async def _script(
-        self, script: str, *args: str, stdin: IO[bytes] | None = None, stdout: IO[bytes] | None = None
-    ) -> None:
-        errors = bytearray()
+    async def kind_of(self, path: str) -> str | None:
+        """`file`, `directory` or `broken_link`. Links are followed."""
+        try:
+            return str((await self._call(path, "stat"))["entry"]["kind"])
+        except OSError:
+            return None
 
-        async def on_output(stream: Stream, chunk: bytes) -> None:
-            if stream == "stderr":
-                errors.extend(chunk)
-            elif stdout is not None:
-                stdout.write(chunk)
+    async def _upload(self, sources: dict[str, Path], directory: str) -> None:
+        with contextlib.suppress(FileExistsError):
+            await self._call(directory, "make_dir")
+        with tempfile.TemporaryFile() as archive:
+            await anyio.to_thread.run_sync(_pack, sources, archive)
+            await self._call(directory, {"unpack": {"bytes": archive.tell()}}, source=archive)
 
-        argv = ["/bin/sh", "-c", f"PATH=/usr/bin:/bin:$PATH\n{script}", "sh", *args]
-        command = Command(argv, self.service, cwd="/", env={"LC_ALL": "C"}, user="0", stdin=stdin)
-        code = await self.run(command, on_output)
-        message = errors.decode(errors="replace").strip()
-        # A log that grows while it is read makes tar exit with 1.
-        if not tar_pack_succeeded(code, stderr=message):
-            raise RuntimeError(f"cannot copy {args[0]}: {message}")
+    async def _call(self, path: str, action: str | dict[str, Any], **streams: Any) -> Any:
+        """Docker takes every path from the root."""
+        return await self.send(FileCall(posixpath.join("/", path), action, service=self.service, **streams))
 
 
-def _pack(directory: Path, archive: IO[bytes]) -> None:
-    """The directory itself is left out, so that an existing target keeps its owner and mode."""
+def without(patterns: list[str]) -> Selection:
+    """As `tar --exclude`: a pattern may match any run of a path's parts."""
+
+    def is_wanted(member: tarfile.TarInfo) -> bool:
+        parts = member.name.split("/")
+        runs = ("/".join(parts[start:end]) for end in range(1, len(parts) + 1) for start in range(end))
+        return not any(fnmatchcase(run, pattern) for run in runs for pattern in patterns)
+
+    return is_wanted
+
+
+def _pack(sources: dict[str, Path], archive: IO[bytes]) -> None:
     with tarfile.open(fileobj=archive, mode="w") as tar:
-        for child in sorted(directory.iterdir()):
-            tar.add(child, child.name, filter=owned_by_root)
+        for name, path in sources.items():
+            tar.add(path, name, filter=owned_by_root)
 
 
-def _save(received: IO[bytes], target: Path) -> None:
-    mode = int(received.readline(), 8)
+def _extract(archive: IO[bytes], target: Path, is_wanted: Selection) -> None:
+    """Skips devices, pipes, and the entries that would lead out of the target."""
+    target.mkdir(parents=True, exist_ok=True)
+    with tarfile.open(fileobj=archive, mode="r:") as tar:
+        for member in filter(is_wanted, tar):
+            with contextlib.suppress(tarfile.FilterError):
+                tar.extract(member, target, filter="data")
+
+
+def _save(received: IO[bytes], target: Path, mode: int) -> None:
     target.parent.mkdir(parents=True, exist_ok=True)
     with target.open("wb") as file:
         shutil.copyfileobj(received, file)

@@ -7,9 +7,8 @@ which is only shown to the model as a tool error, after which the sample is scor
 import errno
 import io
 import os
-import posixpath
 import shlex
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, ClassVar, Literal, overload
 
 from inspect_ai.util import (
@@ -25,18 +24,13 @@ from inspect_ai.util import (
 
 from ..commands import Command, Stream
 from ..errors import CommandTimeoutError, FleetError
+from ..files import FileCall
 from ..sandbox import Sandbox
 from ..uploads import Uploads
 from .config import LongshoreConfig, sandbox_spec
 
-# Files are read and written by commands, so that their user's rights hold. No program comes from the image's PATH.
-FIXED = {"PATH": "/usr/bin:/bin", "LC_ALL": "C"}
-# Shells word the errors of a redirection differently, so `head` and `tee` open the files.
-READ = 'if [ -d "$1" ]; then echo Is a directory >&2; else head -c "$2" -- "$1"; fi'
-WRITE = 'mkdir -p -- "$2" && tee -- "$1" >/dev/null'
-FILE_ERRORS = [errno.ENOENT, errno.EACCES, errno.EISDIR, errno.ENOTDIR, errno.ENOSPC, errno.EROFS]
-# As in Inspect's Docker provider.
-FILE_TIMEOUT_S = 600
+# A write replaces the extended attributes that have this prefix, which nothing sets.
+WRITE = {"write": {"prefix": "user.longshore.", "attributes": {}}}
 
 
 @dataclass
@@ -46,12 +40,10 @@ class Output:
     limit: int
     stdout: bytearray = field(default_factory=bytearray)
     stderr: bytearray = field(default_factory=bytearray)
-    is_truncated: bool = False
 
     async def add(self, stream: Stream, chunk: bytes) -> None:
         buffer = self.stdout if stream == "stdout" else self.stderr
         buffer += chunk
-        self.is_truncated |= len(buffer) > self.limit
         del buffer[: -self.limit]
 
 
@@ -128,7 +120,7 @@ class LongshoreEnvironment(SandboxEnvironment):
         return ExecResult(code == 0, code, stdout, stderr)
 
     async def write_file(self, file: str, contents: str | bytes, *, user: str | None = None) -> None:
-        await self._on_file(Output(4096), WRITE, [file, posixpath.dirname(file) or "."], contents, user)
+        await self._on_file(FileCall(file, WRITE, user, self._service, source=_file(contents)))
 
     @overload
     async def read_file(self, file: str, text: Literal[True] = True, *, user: str | None = None) -> str: ...
@@ -137,22 +129,17 @@ class LongshoreEnvironment(SandboxEnvironment):
     async def read_file(self, file: str, text: Literal[False], *, user: str | None = None) -> bytes: ...
 
     async def read_file(self, file: str, text: bool = True, *, user: str | None = None) -> str | bytes:
-        output = Output(SandboxEnvironmentLimits.MAX_READ_FILE_SIZE)
-        await self._on_file(output, READ, [file, str(output.limit + 1)], None, user)
-        if output.is_truncated:
+        limit = SandboxEnvironmentLimits.MAX_READ_FILE_SIZE
+        received = io.BytesIO()
+        await self._on_file(FileCall(file, "read", user, self._service, sink=received, bytes_max=limit))
+        content = received.getvalue()
+        if len(content) > limit:
             raise OutputLimitExceededError(SandboxEnvironmentLimits.MAX_READ_FILE_SIZE_STR, None)
-        return output.stdout.decode() if text else bytes(output.stdout)
+        return content.decode() if text else content
 
-    async def _on_file(
-        self, output: Output, script: str, args: list[str], stdin: str | bytes | None, user: str | None
-    ) -> None:
-        argv = ["/bin/sh", "-c", script, "sh", *args]
-        command = Command(argv, self._service, env=FIXED, user=user, stdin=_file(stdin), timeout_s=FILE_TIMEOUT_S)
-        code = await self._run(command, output)
-        message = output.stderr.decode(errors="replace").strip()
-        if code or message:
-            number = next((it for it in FILE_ERRORS if message.endswith(os.strerror(it))), None)
-            raise OSError(number, os.strerror(number), args[0]) if number else RuntimeError(f"{args[0]}: {message}")
+    async def _on_file(self, call: FileCall) -> None:
+        # The supervisor would take a leading `~` for the home directory.
+        await self._sandbox.on_file(replace(call, path=f"./{call.path}") if call.path.startswith("~") else call)
 
     async def _run(self, command: Command, output: Output) -> int:
         try:
