@@ -99,7 +99,9 @@ impl Defaults {
         }
         let view = self.view(start.user.as_deref())?;
         let workdir = view.path(start.workdir.as_deref().unwrap_or_default());
-        if start.workdir.is_some() && !workdir.is_dir() {
+        // Docker makes a missing directory again for the container's program, but not for a command.
+        let must_exist = start.workdir.is_some() || (self.settings.like_docker && start.tag.is_none());
+        if must_exist && !workdir.is_dir() {
             return Err(Cause::Invalid.because(format!("the working directory {} does not exist", workdir.display())));
         }
         let name = Names::read().of_user(view.owner.uid);

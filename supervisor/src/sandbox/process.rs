@@ -43,10 +43,17 @@ pub(super) struct Process {
     counts_before: Counts,
     /// Whether the [`Shield`] sees the signals that the process and its descendants send.
     pub(super) is_filtered: bool,
-    /// Set on the container's program once a command without a filter has started, until a caller kills the program.
-    pub(super) exposure: Option<Exposure>,
-    /// Whether such a command has killed the program. The program counts as running, but `pid` is stale.
-    is_stand_in: bool,
+    pub(super) standing: Standing,
+}
+
+/// What a command without a filter has done to the container's program.
+#[derive(Clone, Copy)]
+pub(super) enum Standing {
+    Untouched,
+    /// Such a command has started, and no caller has killed the program.
+    Exposed(Exposure),
+    /// Such a command has killed the program. The program counts as running, but its `pid` is stale.
+    StandIn,
 }
 
 /// The supervisor's ends of a process's streams. If the process has a terminal, that terminal serves as both the input
@@ -92,8 +99,7 @@ impl Process {
             timed_out: false,
             counts_before,
             is_filtered: shield.listen(filter),
-            exposure: None,
-            is_stand_in: false,
+            standing: Standing::Untouched,
         })
     }
 
@@ -103,15 +109,15 @@ impl Process {
 
     /// The id of the process, if it exists.
     pub(super) fn live_pid(&self) -> Option<u32> {
-        (self.is_running() && !self.is_stand_in).then_some(self.pid)
+        (self.is_running() && !matches!(self.standing, Standing::StandIn)).then_some(self.pid)
     }
 
     /// Announces a caller's signal. Returns the id of the process, if there is one to signal.
     pub(super) fn before_signal(&mut self, signal: u8) -> Option<u32> {
-        if signal == KILL {
-            self.exposure = None;
-            if self.is_stand_in && self.is_running() {
-                self.reaped(Status::Signal(KILL));
+        if signal == KILL && self.is_running() {
+            match self.standing {
+                Standing::StandIn => self.reaped(Status::Signal(KILL)),
+                Standing::Untouched | Standing::Exposed(_) => self.standing = Standing::Untouched,
             }
         }
         self.live_pid()
@@ -119,10 +125,12 @@ impl Process {
 
     /// Takes back the end of the container's program, if a command has killed it.
     pub(super) fn outlive_signal(&mut self, groups: &Groups) {
-        if self.status.zip(self.exposure).is_some_and(|(status, exposure)| exposure.explains(status, groups)) {
+        if let (Some(status), Standing::Exposed(exposure)) = (self.status, self.standing)
+            && exposure.explains(status, groups)
+        {
             self.status = None;
             self.lingers_until_ms = None;
-            self.is_stand_in = true;
+            self.standing = Standing::StandIn;
         }
     }
 
@@ -134,7 +142,7 @@ impl Process {
 
     pub(super) fn deadline_ms(&self) -> Option<u64> {
         // No child's end wakes the event loop when a stand-in is killed.
-        let is_due = self.is_stand_in && !self.is_running() && self.ended.is_none();
+        let is_due = matches!(self.standing, Standing::StandIn) && !self.is_running() && self.ended.is_none();
         self.kill_at_ms.or(self.lingers_until_ms).or(is_due.then_some(0))
     }
 

@@ -10,7 +10,7 @@ use rustix::io::Errno;
 
 use super::command_log::CommandLog;
 use super::defaults::Defaults;
-use super::process::Process;
+use super::process::{Process, Standing};
 use super::shield::{Exposure, Shield};
 use crate::cgroup::Groups;
 use crate::command::KILL;
@@ -67,7 +67,7 @@ impl Processes {
                 self.shield.program = Some(started.pid);
             } else if !started.is_filtered {
                 let programs = self.all.iter_mut().filter(|it| it.start.as_init && it.live_pid().is_some());
-                programs.for_each(|program| program.exposure = Some(Exposure::begin(groups)));
+                programs.for_each(|program| program.standing = Standing::Exposed(Exposure::begin(groups)));
             }
             self.all.push(started);
         }
