@@ -2,11 +2,13 @@
 
 import json
 import os
+import shutil
 import subprocess
 import uuid
+from pathlib import Path
 
 from conftest import BASE, containers
-from harness import ADMIN, docker, until
+from harness import ADMIN, ENGINE, docker, until
 
 PROVIDER = "longshore.harbor:LongshoreEnvironment"
 QUIET = {"HARBOR_TELEMETRY": "0", "LITELLM_LOCAL_MODEL_COST_MAP": "True"}
@@ -33,6 +35,12 @@ def harbor_trials(home, tasks, *flags, environment=PROVIDER, agent="oracle", **v
     env = os.environ | QUIET | {"HOME": str(home)} | variables
     subprocess.run([*command, *map(str, flags)], cwd=home, env=env, check=True)
     return [json.loads(file.read_text()) for file in jobs.glob("*/*/result.json")]
+
+
+def docker_mode(fleet):
+    """The variables with which Harbor's `--env docker` finds the first Engine, and compose."""
+    plugins = {"cliPluginsExtraDirs": [str(Path(shutil.which("docker-compose")).parent)]}
+    return {"DOCKER_HOST": ENGINE, "DOCKER_CONFIG": str(fleet.write(".docker", {"config.json": json.dumps(plugins)}))}
 
 
 def reward(trial):

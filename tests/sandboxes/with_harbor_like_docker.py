@@ -1,12 +1,9 @@
 """Compares Harbor's rewards with our provider and with `--env docker`. `make test-harnesses` runs it."""
 
-import json
 import shutil
-from pathlib import Path
 
 from conftest import BASE, docker_build
-from harness import ENGINE
-from providers import FROM_BASE, PROVIDER, harbor_task, harbor_trials, reward
+from providers import FROM_BASE, PROVIDER, docker_mode, harbor_task, harbor_trials, reward
 
 COMPOSE = "environment/docker-compose.yaml"
 FETCH = "curl --fail --silent --max-time 20"
@@ -81,8 +78,6 @@ def test_the_oracle_gets_the_rewards_of_docker_mode(new_fleet, tmp_path, capsys)
         expected |= {name: 1, f"{name}-broken": 0}
     for environment in tmp_path.glob("tasks/archive*/environment"):
         shutil.make_archive(environment / "data", "gztar", fleet.write("data", {"file": "packed\n"}))
-    plugins = {"cliPluginsExtraDirs": [str(Path(shutil.which("docker-compose")).parent)]}
-    client = {"DOCKER_HOST": ENGINE, "DOCKER_CONFIG": str(fleet.write(".docker", {"config.json": json.dumps(plugins)}))}
 
     def rewards(environment, **variables):
         trials = harbor_trials(tmp_path, tmp_path / "tasks", environment=environment, **variables)
@@ -90,7 +85,7 @@ def test_the_oracle_gets_the_rewards_of_docker_mode(new_fleet, tmp_path, capsys)
 
     ours = rewards(PROVIDER)
     assert ours == expected
-    dockers = rewards("docker", **client)
+    dockers = rewards("docker", **docker_mode(fleet))
     with capsys.disabled():
         print("", *(f"{name:24} docker {dockers[name]}  longshore {ours[name]}" for name in expected), sep="\n")
     assert ours == dockers
