@@ -85,6 +85,7 @@ impl Spec {
         let base =
             Start { tag: Some("entrypoint".to_owned()), input: config.open_stdin == Some(true), ..Start::default() };
         let start = with_surroundings(base, config.env.as_deref(), (config.tty == Some(true)).then_some(size));
+        let start = Start { as_init: host.init != Some(true), ..start };
         let mut aliases = BTreeMap::new();
         for (network, endpoint) in body["NetworkingConfig"]["EndpointsConfig"].as_object().into_iter().flatten() {
             only(endpoint, "Aliases")?;
