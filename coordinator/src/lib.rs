@@ -36,10 +36,12 @@
 mod config;
 mod coordinator;
 mod error;
+mod kept_answers;
 mod past;
 mod shared_dir;
 
 pub use self::config::{BLOB_BYTES_MAX, Config, StateLocation};
 pub use self::coordinator::Coordinator;
 pub use self::error::CoordinatorError;
+pub use self::kept_answers::kept_answers;
 pub use self::past::{PastRun, past, past_lineage, reader};

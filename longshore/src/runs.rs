@@ -129,7 +129,9 @@ impl Runs {
         let damaged = unreadable.into_iter().map(|run| (run.0.as_u64_pair().0 >> 16, Candidate::from(run)));
         let readable = runs.iter().map(|run| (run.submitted_at_ms, Candidate::from(run)));
         let mut all: Vec<_> = readable.chain(damaged).collect();
-        all.sort_unstable_by_key(|(at_ms, candidate)| Reverse((*at_ms, candidate.run)));
+        // A run that is dated in the future is from before the clock was set back, and so is not the newest.
+        let horizon = longshore_protocol::process::wall_ms() + longshore_driver::clock_jumps::SET_BACK_MS_MIN;
+        all.sort_unstable_by_key(|(at_ms, candidate)| Reverse((*at_ms <= horizon, *at_ms, candidate.run)));
         pick(name, all.into_iter().map(|(_, candidate)| candidate))
     }
 

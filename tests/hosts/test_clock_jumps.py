@@ -1,5 +1,6 @@
 """The wall clock of a coordinator and its worker jumps. libfaketime changes it for these processes alone."""
 
+import time
 from pathlib import Path
 
 import pytest
@@ -51,6 +52,26 @@ def test_a_run_outlives_a_jump_beyond_its_timeouts(user):
     user.worker(ADMIN, "--pool", "late", "--slots", "1")
     user.ok("watch", run)
     assert "clock jumped ahead" in user.ok("why", run, "s")
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_runs_have_the_right_date_once_the_clock_is_corrected(user, restarts):
+    fleet = Fleet(user)
+    fleet.set_clock("+365d")
+    ahead = user.run({"run": "true"}).id
+    user.ok("submit", user.file({"run": "true", "pool": "none", "queue_timeout": "8s"}))
+    waiting = user.ended("", ADMIN).id
+    fleet.set_clock("+0")
+    if restarts:
+        fleet.restart_coordinator()
+    new = user.run({"run": "true"}).id
+    listed = user.json("ls")
+    assert [run["run"] for run in listed] == [new, waiting, ahead]
+    assert abs(listed[0]["submitted_at_ms"] / 1000 - time.time()) < 600
+    pages = [user.api("GET", "/v1/runs", ADMIN, params={"limit": 1, "before": run}).json() for run in [new, waiting]]
+    assert [page["runs"][0]["run"] for page in pages] == [waiting, ahead]
+    assert "queue_timeout" in user.refused("watch", waiting)
+    user.ok("replay")
 
 
 @pytest.mark.parametrize("offset", ["+1h", "-1h"])

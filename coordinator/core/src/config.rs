@@ -40,6 +40,9 @@ pub struct CoreConfig {
     /// Whether more workers can join the fleet. If not, a step that needs more GPUs than any worker has does not wait
     /// for a larger worker.
     pub may_grow: bool,
+    /// Whether workers remove snapshots when their disks fill up. If not, the files that rows keep for a retry are
+    /// limited.
+    pub workers_evict: bool,
 }
 
 impl Default for CoreConfig {
@@ -55,6 +58,7 @@ impl Default for CoreConfig {
             resend_ticks: 10,
             weights: BTreeMap::new(),
             may_grow: true,
+            workers_evict: true,
         }
     }
 }

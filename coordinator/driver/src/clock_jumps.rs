@@ -10,6 +10,10 @@ use tokio::time::Instant;
 /// that was preempted between the two readings.
 pub(crate) const JUMP_MS_MIN: u64 = 1000;
 
+/// The smallest backward jump that the journal's times follow. A smaller one is ignored, so that the small corrections
+/// of a time server never change the order of runs.
+pub const SET_BACK_MS_MIN: u64 = 60_000;
+
 /// A simultaneous reading of the wall clock and the monotonic clock.
 #[derive(Clone, Copy, Debug)]
 pub struct ClockReading {

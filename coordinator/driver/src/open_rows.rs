@@ -45,6 +45,16 @@ impl OpenRows {
         self.rows.contains_key(&execution)
     }
 
+    /// The `RowOpened` entry of the open row with this first step, if the row keeps steps from before a retry.
+    ///
+    /// The entry is stored with the row's result. A cleanup reads the journal first and the results later, and would
+    /// otherwise miss the outputs of a row that was reopened in between.
+    pub(crate) fn kept_steps(&self, row: ExecutionId) -> Option<RowJournal> {
+        let opening = self.open.get(&row)?.entries.get(..1)?;
+        matches!(&opening[0].entry, Entry::RowOpened { opened, .. } if opened.kept.is_some())
+            .then(|| RowJournal::of(opening))
+    }
+
     /// Assigns a journal entry to its data row, and returns the row if the entry closes it. Must be called for each
     /// journal entry that the core appends or replays.
     pub(crate) fn note(&mut self, seq: u64, at_ms: Millis, entry: &Entry) -> Option<ClosedRow> {
@@ -90,7 +100,7 @@ fn keeps_something(entry: &Entry) -> bool {
     let result = match entry {
         Entry::Ended { end: End::Finished(result), .. } => result,
         Entry::Reused { shared, .. } => &shared.result,
-        Entry::RowOpened { opened, .. } => return opened.row.file.is_some(),
+        Entry::RowOpened { opened, .. } => return opened.row.file.is_some() || opened.kept.is_some(),
         Entry::Transferred { transfer, .. } => return transfer.snapshot.is_image(),
         _ => return false,
     };

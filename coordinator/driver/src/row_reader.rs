@@ -6,13 +6,14 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
-use longshore_core::journal::{RowsAnswer, RowsQuestion, RowsWanted, StoredRow, Verdict};
+use longshore_core::journal::{RetriedRow, RowsAnswer, RowsQuestion, RowsWanted, StoredRow, Verdict};
 use longshore_inputs::rows::{self, PrepareError};
 use longshore_pipeline::{RowData, RowId};
 use longshore_protocol::{BlobHash, InfraStage, Outcome, RunId, StepName};
 use longshore_storage::blobs::BlobError;
 use longshore_storage::store::StoreError;
 use longshore_storage::store::results::{ResultQuery, RowCursor, RowState, Rows};
+use longshore_storage::store::row_journal::StoredResult;
 use tokio::sync::Mutex;
 
 use crate::Shared;
@@ -170,16 +171,24 @@ async fn retried(
     let mut bytes = 0;
     for id in ids {
         let mut earlier = Vec::new();
+        let mut last_lines = Vec::new();
+        let mut entries = Vec::new();
         let mut offset = 0;
         for member in members {
-            let view = stored.shared.store.result(run, member, id).await?.ok_or(ReadError::Missing)?.view;
+            let result = stored.shared.store.result(run, member, id).await?;
+            let StoredResult { view, journal } = result.ok_or(ReadError::Missing)?;
             earlier.push(view.as_earlier().ok_or(ReadError::Missing)?);
             offset = view.offset;
+            last_lines.push(view.last_line);
+            if let Some(journal) = journal {
+                bytes += journal.0.len() as u64;
+                entries.extend(journal.rows()?.into_iter().map(|row| (row.at_ms, row.entry)));
+            }
         }
         let row = stored.read(offset, 1).await?.pop().filter(|row| row.number == id.number);
         let row = row.ok_or(ReadError::Missing)?;
         bytes += row.end - row.offset;
-        rows.push((row, id.repeat, earlier));
+        rows.push(RetriedRow { row, repeat: id.repeat, earlier, last_lines, entries });
         if bytes >= PAGE_BYTES as u64 {
             break;
         }

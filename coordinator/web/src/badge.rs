@@ -73,7 +73,7 @@ pub(crate) async fn status(
     let labels = [(REPOSITORY, repository.label()), (BRANCH, branch), (EVENT, EventName::Push.word())];
     let labels = labels.into_iter().chain(file.as_deref().map(|file| (FILE, file)));
     let filter = RunFilter::labelled(labels);
-    let runs = service.store.list_runs(&filter, RUNS).await?;
+    let runs = service.list_own_runs(&filter, RUNS).await?;
     let mut seen = BTreeSet::new();
     let overview = service.store.get::<Overviews>(&repository.id).await?.unwrap_or_default();
     // Ignore removed pipeline files, whose last run would otherwise count for ever.

@@ -24,6 +24,8 @@ pub(crate) struct Comparison {
     run: RunId,
     other: Progress,
     difference: Option<Difference>,
+    /// The lowest and the highest change that the `infra` and `unscored` rows allow. `None` without such rows.
+    possible_change: Option<[f64; 2]>,
     /// The rows that newly fail, and those that newly pass.
     lists: Vec<Changes>,
 }
@@ -63,7 +65,11 @@ impl Comparison {
             lists.push(Changes { change, is_first: from.is_none(), list, answers });
         }
         let difference = results::difference(now, &before).await?;
-        Ok(Some(Self { run: before.run, other: Progress::of_rows(&before, &view), difference, lists }))
+        let ranges = now.counts().rate_range().zip(before.counts().rate_range());
+        let open = ranges.filter(|(now, before)| now.is_open() || before.is_open());
+        let possible_change = open.map(|(now, before)| [now.low - before.high, now.high - before.low]);
+        let other = Progress::of_rows(&before, &view);
+        Ok(Some(Self { run: before.run, other, difference, possible_change, lists }))
     }
 }
 

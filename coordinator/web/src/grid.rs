@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 
 use indexmap::{IndexMap, IndexSet};
-use longshore_core::view::{RowView, StepView, Verdict};
+use longshore_core::view::{RateRange, RowView, StepView, Verdict};
 use longshore_pipeline::RowId;
 use longshore_protocol::StepName;
 use longshore_service::results::Member;
 use longshore_storage::store::StoreError;
 use longshore_storage::store::results::{RowCursor, Rows};
+use longshore_wire::format::rate_range;
 use serde::Serialize;
 
 use crate::status::{Class, Status};
@@ -48,6 +49,8 @@ struct Cell {
     status: Status,
     /// For a data row with repeats: how many repeats passed, and how many either passed or failed.
     share: Option<(usize, usize)>,
+    /// The rates that the repeats without a score allow, if the cell has a share.
+    possible_rate: Option<String>,
 }
 
 impl Grid {
@@ -71,7 +74,8 @@ impl Grid {
         let mut cells: IndexMap<&str, Vec<Option<Cell>>> = IndexMap::new();
         for (step, (line, column)) in steps.iter().zip(places) {
             let column = columns.get_index_of(column).expect("made of these places");
-            let cell = Cell { step: step.step.clone(), status: Status::of_step(step), share: None };
+            let cell =
+                Cell { step: step.step.clone(), status: Status::of_step(step), share: None, possible_rate: None };
             cells.entry(line).or_insert_with(|| vec![None; columns.len()])[column] = Some(cell);
         }
         let has_more = cells.len() > LINES_MAX;
@@ -132,7 +136,9 @@ impl Cell {
             status.class = Class::Mixed;
         }
         let share = (has_repeats && passed + failed > 0).then_some((passed, passed + failed));
-        Some(Self { step: row.view.step.clone(), status, share })
+        let missing = count(Verdict::Infra) + count(Verdict::Unscored);
+        let possible_rate = rate_range(share.and(RateRange::of(passed as u64, failed as u64, missing as u64)));
+        Some(Self { step: row.view.step.clone(), status, share, possible_rate })
     }
 }
 

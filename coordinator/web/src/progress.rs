@@ -6,6 +6,7 @@ use longshore_protocol::StepName;
 use longshore_protocol::process::wall_ms;
 use longshore_service::results::Member;
 use longshore_storage::store::results::RowState;
+use longshore_wire::format::rate_range;
 use longshore_wire::results::summary::{Counts, PassRate};
 use serde::Serialize;
 use strum::VariantArray as _;
@@ -24,6 +25,8 @@ pub(crate) struct Progress {
     results: u64,
     scored: u64,
     pass_rate: Option<PassRate>,
+    /// The rates that the `infra` and `unscored` results allow. `None` without such results.
+    possible_rate: Option<String>,
     /// Whether the pass rate has a confidence interval. If rows are repeated, the interval cannot be computed from the
     /// counts alone.
     has_interval: bool,
@@ -95,7 +98,20 @@ impl Progress {
         let results = counts.total();
         let scored = counts.scored();
         let pass_rate = PassRate::of(counts.passed, scored);
-        Self { step, status, total, counts, results, scored, pass_rate, has_interval: false, parts, left_ms: None }
+        let possible_rate = rate_range(counts.rate_range());
+        Self {
+            step,
+            status,
+            total,
+            counts,
+            results,
+            scored,
+            pass_rate,
+            possible_rate,
+            has_interval: false,
+            parts,
+            left_ms: None,
+        }
     }
 
     /// Uses the pass rate and confidence interval from a summary of the results.

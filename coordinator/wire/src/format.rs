@@ -1,5 +1,6 @@
 //! Formats durations, sizes, numbers and names for the web UI and the terminal.
 
+use longshore_core::view::RateRange;
 use longshore_protocol::Outcome;
 
 /// Says how a step has ended, as in `exit code 1`. The `Display` of an outcome is the notation of the protocol.
@@ -64,6 +65,11 @@ pub fn percent(share: f64) -> String {
         percent if percent > 0.0 && percent < 0.1 => "<0.1%".to_owned(),
         percent => format!("{percent:.1}%"),
     }
+}
+
+/// Formats the rates that missing scores allow, as in `20.0% to 100.0%`. `None` if no score is missing.
+pub fn rate_range(range: Option<RateRange>) -> Option<String> {
+    range.filter(RateRange::is_open).map(|range| format!("{} to {}", percent(range.low), percent(range.high)))
 }
 
 /// Formats a number with about four significant digits: `0.6646`, `12.5`, `48211`, `1.500e-9`.

@@ -92,7 +92,8 @@ pub(super) async fn leave(state: &StateDir, engine: &DockerEngine, run: RunId, n
     }
 }
 
-/// Removes the containers and snapshots of these runs. The snapshots of steps with `snapshot: always` are kept.
+/// Removes the containers and snapshots of these runs. The snapshots of steps with `snapshot: always` are kept, and
+/// so are the answers that a retry would score again.
 async fn remove_all_of(
     state: &StateDir,
     engine: &DockerEngine,
@@ -127,8 +128,16 @@ async fn temporary<'a>(state: &StateDir, run: RunId, note: &LockNote, all: &'a [
     }
     // The lock file's list of snapshots to keep lacks the matrix instances that were created at run time. Read the
     // run's store to find their snapshots too.
-    match longshore_coordinator::past(&state.history().run_store(run), run, &owner).await {
-        Ok(Some(past)) => leave_out(&mut temporary, &past.lasting),
+    let store = state.history().run_store(run);
+    let read = async {
+        let Some(past) = longshore_coordinator::past(&store, run, &owner).await? else { return Ok(None) };
+        Ok(Some((longshore_coordinator::kept_answers(&store, run, &past.pipeline).await?, past.lasting)))
+    };
+    match read.await {
+        Ok(Some((answers, lasting))) => {
+            leave_out(&mut temporary, &lasting);
+            temporary.retain(|snapshot| !answers.contains(snapshot));
+        }
         Ok(None) | Err(StoreError::Missing(_)) => {}
         Err(error) => {
             tracing::warn!(%run, %error, "cannot read a run, so its snapshots stay until it is deleted");

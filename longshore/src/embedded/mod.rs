@@ -191,6 +191,7 @@ fn coordinator_config(state: &StateDir, run: RunId, secrets: SecretSource) -> Co
     let mut config = CoordinatorConfig::in_history(PREFIX, history, history.run_store(run));
     config.secrets = secrets;
     config.core.may_grow = false;
+    config.core.workers_evict = false;
     config
 }
 

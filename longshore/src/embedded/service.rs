@@ -108,6 +108,8 @@ impl Service {
 
 fn coordinator_config(state: &StateDir, lock: &UpLock, args: &UpArgs) -> Result<CoordinatorConfig, Failure> {
     let described = [longshore_driver::metrics::METRICS, longshore_worker::METRICS].concat();
+    let mut config = CoordinatorConfig::in_history(PREFIX, state.history(), state.history().up_store());
+    config.core.workers_evict = false;
     Ok(CoordinatorConfig {
         listen: Some(args.listen),
         tokens: Tokens::default().with_admin(args.token.as_deref().unwrap_or_default()),
@@ -119,7 +121,7 @@ fn coordinator_config(state: &StateDir, lock: &UpLock, args: &UpArgs) -> Result<
         retention: Some(limits(args.keep)),
         reserve: Some(Reserve::of(&state.history().up_dir())),
         shared_cleanup: Some(shared_cleanup(state, args)),
-        ..CoordinatorConfig::in_history(PREFIX, state.history(), state.history().up_store())
+        ..config
     })
 }
 

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use longshore_core::view::{RowsView, RunView, StepView, Verdict};
 use longshore_protocol::Outcome;
+use longshore_wire::format::rate_range;
 
 use super::format::{counted_rows, number, percent};
 use super::sanitize::printable;
@@ -13,6 +14,9 @@ use super::table::{Align, Table};
 /// The verdicts, in the order in which they are shown.
 pub(super) const VERDICTS: [Verdict; 6] =
     [Verdict::Passed, Verdict::Failed, Verdict::Infra, Verdict::Unscored, Verdict::Skipped, Verdict::Cancelled];
+
+/// The heading of the column with the lowest and the highest pass rate that `infra` and `unscored` rows allow.
+pub(super) const POSSIBLE_RATE: &str = "possible rate";
 
 /// Returns the run's steps that have data rows.
 pub(crate) fn members(run: &RunView) -> impl Iterator<Item = (&StepView, &RowsView)> + Clone {
@@ -74,6 +78,8 @@ pub(crate) fn rows_table(run: &RunView, style: Style) -> String {
     let is_going = members(run).any(|(step, _)| step.outcome.is_none());
     let heads = ["rows"].into_iter().chain(verdicts.iter().map(|verdict| verdict.word()));
     let heads = heads.chain(is_going.then_some("left")).chain(has_cached.then_some("cached")).chain(["pass rate"]);
+    let has_missing = has_rows(run, &[Verdict::Infra, Verdict::Unscored]);
+    let heads = heads.chain(has_missing.then_some(POSSIBLE_RATE));
     let mut table = Table::new([("step", Align::Left)].into_iter().chain(heads.map(|head| (head, Align::Right))));
     for (step, rows) in members(run) {
         let mut cells = vec![step.step.to_string(), rows.total.map(number).unwrap_or_default()];
@@ -83,6 +89,7 @@ pub(crate) fn rows_table(run: &RunView, style: Style) -> String {
         let passed = rows.counts.of(Verdict::Passed);
         let scored = rows.counts.scored();
         cells.push(if scored == 0 { String::new() } else { percent(passed as f64 / scored as f64) });
+        cells.extend(has_missing.then(|| rate_range(rows.counts.rate_range()).unwrap_or_default()));
         table.row(cells);
     }
     let mut text = format!("\n{}", table.render());

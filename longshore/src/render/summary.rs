@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use longshore_core::view::Verdict;
+use longshore_wire::format::rate_range;
 use longshore_wire::results::record::Record;
-use longshore_wire::results::summary::{Counts, Scores, Summary};
+use longshore_wire::results::summary::{Counts, PassAtK, Scores, Summary};
 
 use super::format::{counted_rows, number, percent};
-use super::rows::{VERDICTS, cell, paint};
+use super::rows::{POSSIBLE_RATE, VERDICTS, cell, paint};
 use super::sanitize::sanitize;
 use super::steps::printable_cell;
 use super::style::{Colour, Style};
@@ -96,24 +97,33 @@ fn scores_table(head: &str, lines: &[Line<'_>], means: &[&str], style: Style) ->
     let has_left = lines.iter().any(|line| line.left > 0);
     let ks: BTreeSet<u32> = lines.iter().flat_map(|line| &line.scores.pass_at_k).map(|estimate| estimate.k).collect();
     let words = ["rows"].into_iter().chain(verdicts.iter().map(|verdict| verdict.word()));
-    let words = words.chain(has_left.then_some("left")).chain(["pass rate", "95% interval"]);
+    let words = words.chain(has_left.then_some("left")).chain(["pass rate"]);
+    let has_missing = lines.iter().any(|line| rate_range(line.scores.counts.rate_range()).is_some());
+    let words = words.chain(has_missing.then_some(POSSIBLE_RATE)).chain(["95% interval"]);
     let mut heads: Vec<String> = words.map(str::to_owned).collect();
     heads.extend(ks.iter().map(|k| format!("pass@{k}")));
     heads.extend(means.iter().map(|name| format!("mean {}", printable_cell(name, NAME_CHARS_MAX))));
     let heads = heads.iter().map(|head| (head.as_str(), Align::Right));
     let mut table = Table::new([(head, Align::Left)].into_iter().chain(heads));
-    for Line { name, scores: Scores { counts, pass_rate, pass_at_k, means: values }, left } in lines {
+    for Line { name, scores: Scores { counts, pass_rate, pass_at_k, means: values, .. }, left } in lines {
         let mut cells = vec![name.clone(), number(counts.total() + left)];
         cells.extend(verdicts.iter().map(|verdict| cell(*verdict, count(counts, *verdict), style)));
         cells.extend(has_left.then(|| number(*left)));
         cells.push(pass_rate.map(|it| style.paint(Colour::Bold, &percent(it.rate))).unwrap_or_default());
+        cells.extend(has_missing.then(|| rate_range(counts.rate_range()).unwrap_or_default()));
         cells.push(pass_rate.map(|it| format!("{} to {}", percent(it.low), percent(it.high))).unwrap_or_default());
-        let at = |k: &u32| pass_at_k.iter().find(|estimate| estimate.k == *k).map(|estimate| percent(estimate.rate));
+        let at = |k: &u32| pass_at_k.iter().find(|estimate| estimate.k == *k).map(pass_at_k_cell);
         cells.extend(ks.iter().map(|k| at(k).unwrap_or_default()));
         cells.extend(means.iter().map(|name| values.get(*name).map(|it| decimal(it.mean)).unwrap_or_default()));
         table.row(cells);
     }
     table.render()
+}
+
+/// Formats an estimate with the range that missing scores allow, as in `50.0% (25.0% to 75.0%)`.
+fn pass_at_k_cell(estimate: &PassAtK) -> String {
+    let range = rate_range(estimate.range()).map(|range| format!(" ({range})"));
+    percent(estimate.rate) + &range.unwrap_or_default()
 }
 
 fn groups_table(summary: &Summary, field: &str, style: Style) -> String {
@@ -147,6 +157,12 @@ fn notes(summary: &Summary, style: Style) -> String {
     if counts.scored() < counts.total() {
         notes.push(format!("rates and means count only the {} that passed or failed", counted_rows(counts.scored())));
     }
+    if let Some(range) = rate_range(counts.rate_range()) {
+        notes.push(format!(
+            "with the {} without a score, the pass rate could be {range}",
+            counted_rows(counts.infra + counts.unscored)
+        ));
+    }
     notes.extend(summary.assumptions.iter().map(|assumption| format!("in the data file, {assumption}")));
     if let Some(samples) = summary.samples.filter(|samples| samples.fewest < samples.most) {
         let range = format!("{} to {}", samples.fewest, samples.most);
@@ -169,6 +185,12 @@ fn notes(summary: &Summary, style: Style) -> String {
     }
     if summary.tried_again > 0 {
         notes.push(format!("{} had more than one try; the last one counts", counted_rows(summary.tried_again)));
+    }
+    if summary.restarted > 0 {
+        notes.push(format!(
+            "{} restarted after a loss of files; the last answer counts",
+            counted_rows(summary.restarted)
+        ));
     }
     if summary.out_of_memory > 0 {
         notes.push(format!("in {} a process was killed for lack of memory", counted_rows(summary.out_of_memory)));

@@ -28,6 +28,7 @@ pub fn result(run: RunId, number: u64, verdict: Option<Verdict>) -> ResultRow {
         earlier_attempts: 0,
         flaky: false,
         tried_again: false,
+        restarted: false,
         infra_hosts: Vec::new(),
         last_line: None,
         view: step_row(0, run, 0, StepPhase::Settled).view,

@@ -76,6 +76,7 @@ pub async fn p27_a_deleted_run_leaves_nothing_and_others_stay_whole(database: &i
     let gone = RunId::new();
     let stays = RunId::new();
     let epoch = store.take_epoch("t").await.unwrap().unwrap();
+    let pin_of = |run: RunId| format!("{}/name", run.0.simple());
     for (number, run) in [(10, gone), (20, stays)] {
         let log = claim(run);
         let batch = Batch {
@@ -86,6 +87,7 @@ pub async fn p27_a_deleted_run_leaves_nothing_and_others_stay_whole(database: &i
             log_rows: vec![log_row(number + 2, &log, 1, 0, "line\n")],
             log_ends: vec![log_end(&log, 5_000, 1, false)],
             chunks: vec![ChunkRow { claim: log, first_line: 1, lines: 1, before: Offsets::default(), bytes: 5_000 }],
+            documents: [((Kind::ImagePin, pin_of(run)), Some(Document::of(&number, None)))].into(),
             ..records([record(number, run)])
         };
         store.save(epoch, &batch).await.unwrap();
@@ -105,8 +107,9 @@ pub async fn p27_a_deleted_run_leaves_nothing_and_others_stay_whole(database: &i
             store.first_entry(run).await.unwrap().is_some(),
             store.is_log_open(&log).await.unwrap(),
             !store.chunks(log.execution, log.attempt).await.unwrap().is_empty(),
+            store.document(Kind::ImagePin, &pin_of(run)).await.unwrap().is_some(),
         ];
-        assert_eq!(found, [exists; 5]);
+        assert_eq!(found, [exists; 6]);
     }
     assert_eq!(store.run_bytes(gone).await.unwrap(), 0);
     assert!(store.run_bytes(stays).await.unwrap() > 5_000);

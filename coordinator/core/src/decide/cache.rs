@@ -14,6 +14,10 @@ use crate::state::{AttemptKey, Stage, is_of_row};
 /// the snapshot does not prove that the snapshot is gone.
 const LISTING_DELAY_MS: Millis = 2000;
 
+/// A cache record that is dated further ahead than this was made before the clock was set back, so its age is unknown.
+/// A smaller difference can come from the clock of another coordinator.
+const AHEAD_MS_MAX: Millis = 60_000;
+
 impl Core {
     /// The cache keys that waiting steps need to have looked up. The driver must answer each key with
     /// [`Input::LookedUp`](crate::journal::Input::LookedUp).
@@ -44,6 +48,9 @@ impl Core {
         now: Millis,
         out: &mut Decision,
     ) {
+        let ahead = record.filter(|record| record.made_at_ms > now + AHEAD_MS_MAX);
+        let as_old = ahead.map(|record| CacheRecord { made_at_ms: 0, ..record.clone() });
+        let record = as_old.as_ref().or(record);
         for (id, index) in self.equal.looked_up(key) {
             self.changed.insert((id, index));
             let Some(record) = record.filter(|record| self.is_hit(id, index, record, now)) else { continue };

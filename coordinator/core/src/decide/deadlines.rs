@@ -3,7 +3,7 @@
 //!
 //! Both deadlines follow from the journal: a run's time counts from its submission or last retry, a step's from when it
 //! was ready. A data set row becomes ready long before it can run, so its time counts from when a worker last ran any
-//! row of the same run. Time that the clock skips does not count.
+//! row of the same run. A jump of the clock, in either direction, does not count.
 
 use longshore_pipeline::duration_text;
 use longshore_protocol::RunId;
@@ -23,7 +23,7 @@ impl Run {
 
     /// When the run exceeds its timeout.
     pub(super) fn deadline(&self) -> Option<Millis> {
-        Some(self.time_after(self.retried_at.unwrap_or(self.submitted_at), self.pipeline.timeout_ms?))
+        Some(self.time_after(self.timed_from, self.pipeline.timeout_ms?))
     }
 
     /// When a ready step exceeds its `queue_timeout`.
@@ -44,28 +44,52 @@ impl Run {
 }
 
 impl Core {
-    /// Journals a jump of the clock for each open run that has a timeout, so that a later leader knows about the jump
-    /// too.
-    pub(super) fn on_clock_jump(&mut self, by_ms: u64, now: Millis, out: &mut Decision) {
+    /// Journals a jump of the clock, so that a later leader knows about the jump too. A forward jump matters only to
+    /// the open runs that have a timeout. A backward jump would also prolong every backoff.
+    pub(super) fn on_clock_jump(&mut self, by_ms: i64, now: Millis, out: &mut Decision) {
         let has_timeout = |run: &Run| {
             run.pipeline.timeout_ms.is_some() || run.pipeline.steps.iter().any(|step| step.queue_timeout_ms.is_some())
         };
-        let affected = self.state.runs.values().filter(|run| run.outcome.is_none() && has_timeout(run));
-        for run in affected.map(|run| run.id).collect::<Vec<_>>() {
-            self.append(Entry::ClockJumped { run, by_ms }, now, out);
+        let affected = self.state.runs.values().filter(|run| run.outcome.is_none() && (by_ms < 0 || has_timeout(run)));
+        for id in affected.map(|run| run.id).collect::<Vec<_>>() {
+            if by_ms < 0 {
+                self.leave_waiting_lines(id);
+            }
+            self.append(Entry::ClockJumped { run: id, by_ms }, now, out);
         }
     }
 
-    /// Resets a run's timers after the clock has jumped. The steps' old timers can stay, because `expire` checks the
-    /// deadline again when a timer fires.
-    pub(super) fn postpone_timeouts(&mut self, id: RunId, by_ms: u64) {
+    /// Lets the waiting steps of a run line up again, because their lines are sorted by the time at which they were
+    /// ready.
+    fn leave_waiting_lines(&mut self, id: RunId) {
+        let steps = self.state.runs[&id].steps.iter();
+        let waiting = steps.filter(|(_, step)| matches!(step.stage, Stage::Waiting { .. })).map(|(index, _)| index);
+        for step in waiting.collect::<Vec<_>>() {
+            self.leave_lane(id, step);
+            self.leave_group(id, step);
+            self.deferrals.remove(&(id, step));
+            self.changed.insert((id, step));
+        }
+    }
+
+    /// Resets a run's timers after the clock has jumped. The steps' old timers can stay, because a step's deadline and
+    /// backoff are checked again when a timer fires.
+    pub(super) fn move_timers(&mut self, id: RunId, by_ms: i64) {
         let run = &self.state.runs[&id];
         if let Some(at) = run.deadline()
-            && self.deadlines.remove(&(at.saturating_sub(by_ms), id))
+            && self.deadlines.remove(&(at.saturating_add_signed(-by_ms), id))
         {
             self.deadlines.insert((at, id));
         }
         self.timers.extend(run.unsettled().filter_map(|step| Some((run.queue_deadline(step)?, id, step))));
+        if by_ms < 0 {
+            self.row_ended_at.entry(id).and_modify(|at| *at = at.saturating_add_signed(by_ms));
+            for (index, step) in run.steps.iter() {
+                if let Stage::Waiting { not_before: at @ 1.. } = step.stage {
+                    self.timers.insert((at, id, index));
+                }
+            }
+        }
     }
 
     /// Starts the timer for a step's `queue_timeout`, if the step is ready and has such a timeout.

@@ -53,10 +53,7 @@ impl Core {
             Entry::Submitted { run, .. } => self.submitted(*run),
             Entry::RetryAsked { run, steps, .. } => self.retry_asked(*run, steps),
             Entry::CancelAsked { run, .. } => self.cancel_asked(*run),
-            Entry::ClockJumped { run, by_ms } => {
-                self.postpone_timeouts(*run, *by_ms);
-                Shown::Nothing
-            }
+            Entry::ClockJumped { run, by_ms } => self.clock_jumped(*run, *by_ms),
             Entry::StepCancelAsked { run, execution } => self.step_changed(*run, execution),
             Entry::ApprovalAsked { run, execution } => {
                 self.shown_with_run(*run, vec![self.state.runs[run].index(execution)])
@@ -147,6 +144,15 @@ impl Core {
         self.opened(run, steps)
     }
 
+    fn clock_jumped(&mut self, id: RunId, by_ms: i64) -> Shown {
+        self.move_timers(id, by_ms);
+        if by_ms > 0 {
+            return Shown::Nothing;
+        }
+        let run = &self.state.runs[&id];
+        Shown::Steps(id, run.steps.iter().map(|(step, _)| run.original(step)).collect())
+    }
+
     fn opened(&mut self, id: RunId, steps: Vec<usize>) -> Shown {
         self.use_kept_files(id);
         let run = &self.state.runs[&id];
@@ -196,11 +202,17 @@ impl Core {
         let of_row = first.into_iter().flat_map(|first| run.steps_of_row(first));
         let shown = run.rows.sets[&head].members.iter().copied().chain(of_row).collect();
         self.changed.insert((id, head));
-        if let Some(first) = first.filter(|first| self.state.step(id, *first).outcome.is_none()) {
+        if let Some(first) = first.filter(|first| run.rows.row_of(*first).is_some_and(|row| !row.is_closed)) {
             // Check all of the row's steps, not only the first, because the user may already have cancelled a later
             // step for all rows.
-            self.changed.extend(run.steps_of_row(first).map(|step| (id, step)));
-            self.start_queue_timeout(id, first);
+            for step in run.steps_of_row(first).collect::<Vec<_>>() {
+                self.changed.insert((id, step));
+                if self.state.runs[&id].is_kept(step) {
+                    self.use_files(id, step);
+                } else {
+                    self.start_queue_timeout(id, step);
+                }
+            }
         }
         Shown::Steps(id, shown)
     }

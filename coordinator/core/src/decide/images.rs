@@ -1,4 +1,4 @@
-//! Pins each image name to one exact image for a whole run, or for one data set row if the row chooses the image (P24).
+//! Pins each image name to one exact image for a whole run (P24).
 //!
 //! One worker is asked, and pulls the image if it must. The same worker is always asked for a given name, so that cache
 //! keys do not depend on which host is free. If that worker fails or is slow, the other workers are asked for their
@@ -16,7 +16,7 @@ use super::{Core, Decision};
 use crate::fleet::Presence;
 use crate::journal::{Entry, ImageName, Millis, ResolvedImage};
 use crate::schedule::WorkerSlots;
-use crate::state::AttemptKey;
+use crate::state::{AttemptKey, RunImage};
 
 /// How many ticks to wait for the first worker before the others are asked. By then that worker is either pulling the
 /// image or dead, because a local lookup takes milliseconds.
@@ -31,7 +31,7 @@ pub(super) type Question = (RunId, ImageName);
 /// The state of an unanswered request to resolve an image name.
 #[derive(Debug)]
 pub(super) struct Resolving {
-    steps: BTreeSet<usize>,
+    pub(super) steps: BTreeSet<usize>,
     pub(super) first: WorkerId,
     /// The tick at which `first` was asked.
     pub(super) since: u64,
@@ -84,7 +84,7 @@ impl Core {
     pub(super) fn waits_for_images(&mut self, id: RunId, index: usize, out: &mut Decision) -> bool {
         let run = &self.state.runs[&id];
         let is_open = |question @ (_, name): &Question| match run.image_named(index, name) {
-            Some(_) if run.found_none(name) && !run.is_named_by_row(index, name) => {
+            Some(image) if image.is_missing() => {
                 self.to_resolve_again.contains_key(question) || self.resolving.contains_key(question)
             }
             Some(image) if image.resolved => {
@@ -102,7 +102,7 @@ impl Core {
         // Resolve all images in parallel, because each may need a pull.
         let mut waits = false;
         for question in open {
-            waits |= self.waits_for_answer(&question, index, out);
+            waits |= self.waits_for_stored_pin(&question, index) || self.waits_for_answer(&question, index, out);
         }
         waits
     }
@@ -114,7 +114,7 @@ impl Core {
         self.state.runs[&id].pulled_images(index).find(waits)
     }
 
-    fn waits_for_answer(&mut self, question: &Question, index: usize, out: &mut Decision) -> bool {
+    pub(super) fn waits_for_answer(&mut self, question: &Question, index: usize, out: &mut Decision) -> bool {
         if let Some(resolving) = self.resolving.get_mut(question) {
             resolving.steps.insert(index);
             return true;
@@ -219,27 +219,48 @@ impl Core {
             None => self.ask_others(&question, out),
         }
         if found.is_some() || (!is_held && self.resolving[&question].silent.is_empty()) {
-            let mut askers = self.askers(&question);
-            // P32: if the image was missing earlier and has now been found, record that for the whole run too. The
-            // journal records only once that the image is missing, however many rows ask for it.
-            if found.is_some() && self.state.runs[&run].found_none(&question.1) {
-                askers.insert(None);
-                self.decide_ready_steps_again(run);
-            }
+            let steps = self.resolving[&question].steps.clone();
             self.end_question(&question);
-            for row in askers {
-                self.append(
-                    Entry::ImageResolved { run, name: question.1.clone(), found: found.cloned(), row },
-                    now,
-                    out,
-                );
+            if self.record_image(&question, &steps, found, now, out)
+                && let Some(found) = found
+            {
+                self.store_pin(&question, found, out);
             }
         }
     }
 
+    /// Journals what an image name means, for the run and the rows that wait for it with these steps. Returns whether
+    /// any of them did wait. The journal records only once that an image is missing, however often that is found.
+    pub(super) fn record_image(
+        &mut self,
+        (id, name): &Question,
+        steps: &BTreeSet<usize>,
+        found: Option<&ResolvedImage>,
+        now: Millis,
+        out: &mut Decision,
+    ) -> bool {
+        let run = &self.state.runs[id];
+        let is_news = |image: &RunImage| !image.resolved || (image.is_missing() && found.is_some());
+        // P32: a finished row must get no further entries.
+        let is_in_use =
+            |step: &usize| run.steps.get(*step).is_some() && run.rows.row_of(*step).is_none_or(|row| !row.is_closed);
+        let unanswered =
+            steps.iter().copied().filter(is_in_use).filter(|step| run.image_named(*step, name).is_none_or(is_news));
+        let for_run = run.images.get(name).is_some_and(is_news);
+        let askers: BTreeSet<Option<ExecutionId>> =
+            unanswered.map(|step| run.row_that_names(step, name)).chain(for_run.then_some(None)).collect();
+        if found.is_some() && run.found_none(name) {
+            self.decide_ready_steps_again(*id);
+        }
+        for &row in &askers {
+            self.append(Entry::ImageResolved { run: *id, name: name.clone(), found: found.cloned(), row }, now, out);
+        }
+        !askers.is_empty()
+    }
+
     /// Reconsiders a run's steps after a missing image was found, because that changes their cache keys and where they
     /// can run.
-    fn decide_ready_steps_again(&mut self, id: RunId) {
+    pub(super) fn decide_ready_steps_again(&mut self, id: RunId) {
         for step in self.state.runs[&id].unsettled().collect::<Vec<_>>() {
             self.leave_lane(id, step);
         }
@@ -261,27 +282,6 @@ impl Core {
                 finder.clone_from(&attempt.owner);
             }
         }
-    }
-
-    /// Unpins one of a step's images. The run then resolves the name again. If a row names the image, the row's worker
-    /// resolves it instead.
-    pub(super) fn give_up_image(&mut self, id: RunId, index: usize, name: ImageName, now: Millis, out: &mut Decision) {
-        let row = self.state.runs[&id].row_that_names(index, &name);
-        if row.is_none() {
-            self.to_resolve_again.insert((id, name.clone()), None);
-        }
-        self.append(Entry::ImageResolved { run: id, name, found: None, row }, now, out);
-        self.changed.insert((id, index));
-    }
-
-    /// Returns the data set rows that are still waiting for this image name to be resolved. The set includes `None` if
-    /// the run as a whole is waiting too.
-    fn askers(&self, question @ (id, name): &Question) -> BTreeSet<Option<ExecutionId>> {
-        let run = &self.state.runs[id];
-        let steps = self.resolving[question].steps.iter().copied().filter(|step| run.steps.get(*step).is_some());
-        let unanswered = steps.filter(|step| run.image_named(*step, name).is_none_or(|image| !image.resolved));
-        let for_run = run.images.get(name).is_some_and(|image| !image.resolved);
-        unanswered.map(|step| run.row_that_names(step, name)).chain(for_run.then_some(None)).collect()
     }
 
     /// Follows up unanswered requests to resolve an image, on each tick. It asks more workers or repeats the request.

@@ -14,9 +14,11 @@
 //!
 //! `spread` and `transfers` move snapshots to other hosts (P23), `cleanup` removes them (P27). `images`, `cache` and
 //! `follow` find the steps that need not run (P24 to P26). `rows` opens and closes the rows of a data set (P32), and
-//! `row_restarts` runs a row again if its files are lost. `sources` decides whether a snapshot made from different
-//! source files is a cache hit (P36). `pull_policy` says which copy of an image a run accepts, and `rate_limits` waits
-//! for a registry that answers 429. `locality` sends sandboxes and rows to the hosts that have their images.
+//! `row_restarts` runs a row again if its files are lost. `row_retries` keeps a row's answer when the user retries it,
+//! and `stored_pins` gives rows that name the same image the same content. `sources` decides whether a snapshot made
+//! from different source files is a cache hit (P36). `pull_policy` says which copy of an image a run accepts, and
+//! `rate_limits` waits for a registry that answers 429. `locality` sends sandboxes and rows to the hosts that have
+//! their images.
 
 mod approval;
 mod cache;
@@ -44,6 +46,7 @@ mod rebuild;
 mod retry;
 mod room;
 mod row_restarts;
+mod row_retries;
 mod rows;
 mod sandboxes;
 mod scarce_images;
@@ -52,6 +55,7 @@ mod settle;
 mod sources;
 mod split;
 mod spread;
+mod stored_pins;
 mod transfers;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -68,7 +72,8 @@ pub use self::retry::NotRetried;
 use super::config::CoreConfig;
 use super::fleet::Fleet;
 use super::journal::{
-    CacheChange, CacheKey, Comparison, Effect, Entry, ImageName, Input, JobQueue, Millis, RowsWanted, SecretsWanted,
+    CacheChange, CacheKey, Comparison, Effect, Entry, ImageName, Input, JobQueue, Millis, PinChange, RowsWanted,
+    SecretsWanted,
 };
 use super::schedule::{Demands, EqualSteps, FairShare, Groups, Lane, Loads, Ready, Reservations, RunGroups, Slots};
 use super::state::{AttemptKey, Graph, Illegal, JournalState, Ownership};
@@ -109,6 +114,8 @@ pub struct Core {
     /// The steps that have given up that wait at the last tick.
     taking_any_host: BTreeSet<(RunId, usize)>,
     resolving: BTreeMap<(RunId, ImageName), Resolving>,
+    /// The steps that wait until the stored pin of an image name has been read.
+    pin_lookups: BTreeMap<(RunId, ImageName), BTreeSet<usize>>,
     /// The image names that a run could not resolve, and will resolve again before the next attempt. The value is a
     /// worker that has since reported having the image, if any. This map is lost when the leader changes. That is safe:
     /// the next attempt fails on the unresolved image (P24), which adds the name again.
@@ -140,6 +147,8 @@ pub struct Decision {
     pub comparisons: Vec<Comparison>,
     /// Changes of cache records, to be saved with the entries (P25).
     pub cache: Vec<(CacheKey, CacheChange)>,
+    /// Changes of stored image pins, to be saved with the entries (P24).
+    pub image_pins: Vec<((RunId, ImageName), PinChange)>,
     /// Runs whose [`RunSummary`](super::view::RunSummary) changed.
     pub runs: BTreeSet<RunId>,
     /// Steps, by index, whose [`StepView`](super::view::StepView) or [`RowView`](super::view::RowView) changed.
@@ -232,6 +241,7 @@ impl Core {
             taking_any_host: BTreeSet::new(),
             beside_images: BTreeMap::new(),
             resolving: BTreeMap::new(),
+            pin_lookups: BTreeMap::new(),
             to_resolve_again: BTreeMap::new(),
             rate_limits: BTreeMap::new(),
             yielding: BTreeMap::new(),
@@ -296,6 +306,7 @@ impl Core {
             Input::Gap { claim, stored } => self.on_gap(claim, *stored, now, &mut out),
             Input::Compared { comparison, obstacle } => self.on_compared(comparison, obstacle.as_ref()),
             Input::LookedUp { key, record } => self.on_looked_up(key, record.as_deref(), now, &mut out),
+            Input::PinLookedUp { key, pin } => self.on_pin_looked_up(key, pin.as_ref(), now, &mut out),
             Input::LogCopied { claim, stored, whole } => self.on_log_copied(claim, *stored, *whole, now, &mut out),
             Input::Rows { by, answer } => self.on_rows(*by, answer, now, &mut out),
             Input::RemoveSnapshots { snapshots } => self.remove_snapshots(snapshots, &mut out),
@@ -309,12 +320,18 @@ impl Core {
 
     /// Adds a journal entry to the decision, applies it to the state, and updates the derived data.
     fn append(&mut self, entry: Entry, now: Millis, out: &mut Decision) {
-        if let Err(illegal) = self.state.apply(&entry, now) {
+        if let Err(illegal) = self.try_append(entry, now, out) {
             panic!("the core decided what its own rules reject: {illegal}");
         }
+    }
+
+    /// Like [`append`](Self::append), for an entry that is built from stored data. A rejected entry changes nothing.
+    fn try_append(&mut self, entry: Entry, now: Millis, out: &mut Decision) -> Result<(), Illegal> {
+        self.state.apply(&entry, now)?;
         let shown = self.update_derived(&entry, now);
         shown.note(out);
         out.entries.push(entry);
+        Ok(())
     }
 
     /// Looks at the steps whose backoff or deadline is over.

@@ -60,9 +60,6 @@ impl Core {
         if run.seeks_its_image(step) && is_new() {
             return true;
         }
-        if run.is_named_by_row(step, name) {
-            return false;
-        }
         // P20: pin the image of a step with children, because a rebuild of the step's files may run on another host, or
         // after the tag has moved.
         let may_be_rebuilt = run.steps[step].children > 0;
@@ -73,6 +70,7 @@ impl Core {
         may_be_rebuilt
             || may_be_elsewhere
             || is_of_row(step)
+            || run.rows.name_images
             || run.pipeline.steps.len() > SEARCHED_STEPS_MAX
             || run.policies_for(name).nth(1).is_some()
     }

@@ -125,13 +125,18 @@ impl Core {
         }
         self.append(entry, now, out);
         for step in released {
-            self.drop_files(id, step, now, out);
+            let run = &self.state.runs[&id];
+            match run.available_files(step).filter(|_| run.retry_needs_files(step)) {
+                // P32: the host that has made the files keeps them for a retry of their row.
+                Some(files) => self.remove_stale_copies(&files.name(), out),
+                None => self.drop_files(id, step, now, out),
+            }
         }
     }
 
     /// Deletes a step's files if no step can need them. A container that was kept for a child step is always deleted. A
     /// snapshot is deleted unless it is cached or kept for users to inspect.
-    fn drop_files(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) {
+    pub(super) fn drop_files(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) {
         let run = &self.state.runs[&id];
         let step = &run.steps[index];
         let unneeded = step.stage == Stage::Settled && step.files_needed_by == 0;

@@ -63,18 +63,21 @@ pub(super) fn unscored_failure(run: &Run, step: usize, outcome: &Outcome) -> Opt
     })
 }
 
-/// A failed step's files are not made again, because its failure may not be reproducible.
+/// A failed step's files are not made again, because its failure may not be reproducible. The exception is a step from
+/// before the user's retry, whose row could otherwise never get a score.
 fn needs_restart(run: &Run, step: usize) -> bool {
-    let has_passed_parent = || run.parent(step).is_some_and(|it| is_of_row(it) && run.steps[it].has_passed());
-    cause(run, step) == Some(InfraCause::Lineage) && (run.rows.before_restart(step).must_pass || has_passed_parent())
+    let may_run_again = |parent| is_of_row(parent) && (run.steps[parent].has_passed() || run.is_kept(parent));
+    cause(run, step) == Some(InfraCause::Lineage)
+        && (run.rows.before_restart(step).must_pass || run.parent(step).is_some_and(may_run_again))
 }
 
-/// Neither an exclusive step (P18) nor one that takes its workers down (promise 5) may run again.
+/// Neither an exclusive step (P18) nor one that takes its workers down (promise 5) may run again, unless the
+/// user has retried the row since.
 fn forbids_restart(run: &Run, step: usize) -> bool {
     let may_have_run = || !run.steps[step].attempts.iter().all(AttemptState::ended_before_start);
     run.cancelled_by(step).is_some()
         || cause(run, step) == Some(InfraCause::Poison)
-        || (run.planned(step).runs_once() && may_have_run())
+        || (run.planned(step).runs_once() && may_have_run() && !run.is_kept(step))
 }
 
 fn cause(run: &Run, step: usize) -> Option<InfraCause> {

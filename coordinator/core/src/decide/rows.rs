@@ -10,8 +10,8 @@ use longshore_protocol::{ExecutionId, Outcome, RunId};
 
 use super::{Core, Decision};
 use crate::journal::{
-    BeforeRestart, Earlier, End, Entry, Millis, OpenedRow, RowCursor, RowStep, RowsAnswer, RowsAsker, RowsQuestion,
-    RowsWanted, StoredRow,
+    BeforeRestart, End, Entry, Millis, OpenedRow, RowCursor, RowStep, RowsAnswer, RowsAsker, RowsQuestion, RowsWanted,
+    StoredRow,
 };
 use crate::state::{Run, Stage, member_of};
 
@@ -132,7 +132,14 @@ impl Core {
             RowsAnswer::Retried(rows) if rows.is_empty() => {
                 self.append(Entry::RowsReopened { run: id, execution }, now, out);
             }
-            RowsAnswer::Retried(rows) => self.open_retried(id, head, rows, now, out),
+            RowsAnswer::Retried(rows) => {
+                for row in rows {
+                    if self.room(&self.state.runs[&id], head, 1) == 0 {
+                        break;
+                    }
+                    self.open_retried(id, head, row, now, out);
+                }
+            }
             RowsAnswer::Failed(outcome) => self.fail_rows(id, head, outcome.clone(), now, out),
         }
     }
@@ -169,32 +176,7 @@ impl Core {
         }
     }
 
-    fn open_retried(
-        &mut self,
-        id: RunId,
-        head: usize,
-        rows: &[(StoredRow, u32, Vec<Earlier>)],
-        now: Millis,
-        out: &mut Decision,
-    ) {
-        for (row, repeat, earlier) in rows {
-            let run = &self.state.runs[&id];
-            if self.room(run, head, 1) == 0 {
-                return;
-            }
-            let cursor = run.rows.sets[&head].checkpoint.cursor;
-            let retried = RowId { number: row.number, repeat: *repeat };
-            let retries_left = cursor.retries_left.saturating_sub(1);
-            let cursor = RowCursor { retried: Some(retried), retries_left, ..cursor };
-            let mut opened = opening(run, head, row.clone(), *repeat, cursor);
-            for (step, earlier) in opened.steps.iter_mut().zip(earlier) {
-                step.earlier = Some(*earlier);
-            }
-            self.open_row(id, head, opened, now, out);
-        }
-    }
-
-    fn open_row(&mut self, id: RunId, head: usize, opened: OpenedRow, now: Millis, out: &mut Decision) {
+    pub(super) fn open_row(&mut self, id: RunId, head: usize, opened: OpenedRow, now: Millis, out: &mut Decision) {
         let execution = self.state.step(id, head).execution;
         self.append(Entry::RowOpened { run: id, execution, opened: Box::new(opened) }, now, out);
     }
@@ -207,8 +189,10 @@ impl Core {
         let set = run.rows.set_of(step).expect("a row has a set");
         let mut checkpoint = Box::new(set.checkpoint.clone());
         let restarted = self.restarted(run, step);
+        let kept_bytes = self.room_for_kept_files(run, step).filter(|_| restarted.is_none());
         if restarted.is_none() {
             checkpoint.closed += 1;
+            checkpoint.kept_bytes = checkpoint.kept_bytes.saturating_add(kept_bytes.unwrap_or(0));
             for ((counts, step), earlier) in checkpoint.counts.iter_mut().zip(run.steps_of_row(step)).zip(&row.earlier)
             {
                 if let Some(earlier) = earlier {
@@ -221,6 +205,12 @@ impl Core {
         let head = member_of(first);
         let execution = run.steps[head].execution;
         let row = run.steps[first].execution;
+        if kept_bytes.is_none() {
+            for step in run.steps_of_row(first).collect::<Vec<_>>() {
+                self.drop_files(id, step, now, out);
+            }
+        }
+        self.store_use_of_image(id, first, out);
         self.append(Entry::RowClosed { run: id, execution, row, checkpoint }, now, out);
         if let Some(opened) = restarted {
             self.open_row(id, head, opened, now, out);
@@ -237,6 +227,7 @@ impl Core {
         for step in forgotten {
             self.stranded.remove(&(id, step));
         }
+        self.forget_missing_images(id);
     }
 }
 
@@ -285,5 +276,5 @@ pub(super) fn opening(run: &Run, head: usize, row: StoredRow, repeat: u32, curso
         earlier: None,
         before_restart: BeforeRestart::default(),
     });
-    OpenedRow { row, repeat, steps: steps.collect(), cursor, restarts: 0 }
+    OpenedRow { row, repeat, steps: steps.collect(), cursor, restarts: 0, kept: None }
 }

@@ -258,12 +258,13 @@ pub enum Entry {
         /// The worker's report.
         transfer: Box<Transfer>,
     },
-    /// The leader's clock jumped ahead. The skipped time does not count towards the run's timeouts.
+    /// The leader's clock jumped. The jump does not change how much time the run's timeouts have left.
     ClockJumped {
         /// The run.
         run: RunId,
-        /// The length of the jump, which ends at this entry's time.
-        by_ms: u64,
+        /// The length of the jump, which ends at this entry's time. Since format 13, it is negative if the clock was
+        /// set back.
+        by_ms: i64,
     },
     /// An image name was pinned to one exact image for the rest of the run (P24).
     ImageResolved {
@@ -272,8 +273,7 @@ pub enum Entry {
         /// The name.
         name: ImageName,
         /// The image that the name is pinned to. `None` means that no host has the image, so steps cannot use it until
-        /// a later entry pins it. The exception is an image that a data set row names: each worker then uses whatever
-        /// it finds under that name.
+        /// a later entry pins it.
         found: Option<ResolvedImage>,
         /// Set if a data set row chose the image, and identifies that row's first step. The entry then applies only to
         /// that row, and is deleted with the row's other entries (P32).

@@ -9,8 +9,9 @@ use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::output::Offsets;
 use longshore_protocol::{EngineId, Epoch, ExecutionId, RunId, SnapshotId, WorkerId};
 
-use super::cache::{CacheKey, CacheRecord, Comparison};
+use super::cache::{CacheKey, CacheRecord, Comparison, ImageName};
 use super::effect::JobQueue;
+use super::image_pins::ImagePin;
 use super::outcome::NotPassed;
 use super::rows::{RowsAnswer, RowsAsker};
 
@@ -113,6 +114,13 @@ pub enum Input {
         /// The cache record for the key, if any. It must reflect every cache change that the core has decided so far.
         record: Option<Box<CacheRecord>>,
     },
+    /// The answer to one of [`Core::pin_lookups`](crate::Core::pin_lookups) (P24).
+    PinLookedUp {
+        /// The run and the image name.
+        key: (RunId, ImageName),
+        /// The stored pin, if any. It must reflect every change that the core has decided so far.
+        pin: Option<ImagePin>,
+    },
     /// The answer to one of [`Decision::comparisons`](crate::Decision::comparisons) (P36).
     Compared {
         /// The comparison that was requested.
@@ -157,10 +165,10 @@ pub enum Input {
         /// The session's id.
         session: ExecutionId,
     },
-    /// The clock has jumped ahead. This must be the first input with the new time.
+    /// The clock has jumped. This must be the first input with the new time.
     ClockJumped {
-        /// The time that the clock skipped.
-        by_ms: u64,
+        /// The time that the clock skipped; negative if it was set back.
+        by_ms: i64,
     },
     /// Time passed: a backoff or a deadline may be over.
     WakeUp,

@@ -5,7 +5,9 @@ mod cache;
 mod effect;
 mod entry;
 mod evaluation;
+mod image_pins;
 mod input;
+mod kept_steps;
 mod outcome;
 mod row_counts;
 mod row_fields;
@@ -18,9 +20,11 @@ pub use effect::{Effect, JobQueue, SecretsWanted};
 pub use entry::Entry;
 pub(crate) use evaluation::input_bytes;
 pub use evaluation::{Evaluation, PlannedInstance, Rendered, Runs};
+pub use image_pins::{ImagePin, PinChange};
 pub use input::Input;
+pub use kept_steps::{KeptSteps, RetriedRow, snapshots_left};
 pub use outcome::{NotPassed, RunOutcome};
-pub use row_counts::{Counted, RowCounts, Verdict};
+pub use row_counts::{Counted, RateRange, RowCounts, Verdict};
 pub use row_fields::short_fields;
 pub use rows::{
     BeforeRestart, Checkpoint, Earlier, LARGE_ROW_FILE, OpenedRow, RowCursor, RowStep, RowsAnswer, RowsAsker,

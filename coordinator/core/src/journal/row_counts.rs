@@ -8,6 +8,8 @@ use longshore_protocol::reuse::ContainerUse;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::rows::is_default;
+
 /// The category in which a data set row's result is counted. A row that was skipped because of its parent step gets the
 /// parent's verdict.
 #[derive(
@@ -78,6 +80,9 @@ pub struct RowCounts {
     pub verdicts: BTreeMap<Verdict, u64>,
     /// The number of rows that reused the result of a row with the same cache key.
     pub cached: u64,
+    /// The number of rows that started again from their first step, because their files were lost. Added in format 13.
+    #[serde(skip_serializing_if = "is_default")]
+    pub restarted: u64,
     /// The number of rows for each way of getting a container, such as creating or reusing one.
     pub containers: BTreeMap<ContainerUse, u64>,
     /// A histogram of how long the rows' commands ran. Entry 0 counts durations of 0 ms. Entry n counts those of at
@@ -96,6 +101,31 @@ pub struct Counted {
     pub container: Option<ContainerUse>,
     /// How long the row's command ran, ms.
     pub exec_ms: Option<u64>,
+    /// Whether the row has ever been restarted because its files were lost. Added in format 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restarted: bool,
+}
+
+/// The lowest and the highest pass rate that the `infra` and `unscored` rows allow, each from 0 to 1.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+pub struct RateRange {
+    /// The rate if all of those rows had failed.
+    pub low: f64,
+    /// The rate if all of those rows had passed.
+    pub high: f64,
+}
+
+impl RateRange {
+    /// The range for `missing` rows that are `infra` or `unscored`. `None` if there are no rows at all.
+    pub fn of(passed: u64, failed: u64, missing: u64) -> Option<Self> {
+        let all = (passed + failed + missing) as f64;
+        (all > 0.0).then(|| Self { low: passed as f64 / all, high: (passed + missing) as f64 / all })
+    }
+
+    /// Whether a missing score could change the rate. Only such a range is worth showing to people.
+    pub fn is_open(&self) -> bool {
+        self.low < self.high
+    }
 }
 
 impl RowCounts {
@@ -109,19 +139,26 @@ impl RowCounts {
         self.of(Verdict::Passed) + self.of(Verdict::Failed)
     }
 
+    /// The pass rates that the `infra` and `unscored` rows allow.
+    pub fn rate_range(&self) -> Option<RateRange> {
+        let missing = self.of(Verdict::Infra) + self.of(Verdict::Unscored);
+        RateRange::of(self.of(Verdict::Passed), self.of(Verdict::Failed), missing)
+    }
+
     /// All rows that have a result.
     pub fn results(&self) -> u64 {
         self.verdicts.values().sum()
     }
 
     /// Adds a result to the counts if `by` is 1, or removes it if `by` is -1.
-    pub(crate) fn count(&mut self, Counted { verdict, cached, container, exec_ms }: Counted, by: i64) {
+    pub(crate) fn count(&mut self, Counted { verdict, cached, container, exec_ms, restarted }: Counted, by: i64) {
         fn change<K: Ord>(counts: &mut BTreeMap<K, u64>, key: K, by: i64) {
             let count = counts.remove(&key).unwrap_or(0).saturating_add_signed(by);
             counts.extend((count > 0).then_some((key, count)));
         }
         change(&mut self.verdicts, verdict, by);
         self.cached = self.cached.saturating_add_signed(by * i64::from(cached));
+        self.restarted = self.restarted.saturating_add_signed(by * i64::from(restarted));
         if let Some(container) = container {
             change(&mut self.containers, container, by);
         }

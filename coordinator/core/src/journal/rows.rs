@@ -7,6 +7,7 @@ use longshore_protocol::features::OutputFiles;
 use longshore_protocol::{BlobHash, ExecutionId, Outcome, RunId, StepName};
 use serde::{Deserialize, Serialize};
 
+use super::kept_steps::{KeptSteps, RetriedRow};
 use super::row_counts::{Counted, RowCounts, Verdict};
 use super::time::Millis;
 
@@ -40,6 +41,9 @@ pub struct Checkpoint {
     pub began_at: Option<Millis>,
     /// How many rows have closed since `began_at`.
     pub closed: u64,
+    /// The size of the files that those rows keep for a retry. Added in format 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub kept_bytes: u64,
 }
 
 /// A row as it is stored.
@@ -78,6 +82,9 @@ pub struct OpenedRow {
     /// How often the row has been restarted because its files were lost. Added in format 12.
     #[serde(default, skip_serializing_if = "is_default")]
     pub restarts: u32,
+    /// The steps that keep their results from before the user's retry. Added in format 13.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kept: Option<KeptSteps>,
 }
 
 impl OpenedRow {
@@ -93,7 +100,7 @@ pub struct RowStep {
     /// The step's name, such as `solve#17`.
     pub name: StepName,
     /// The instance's execution id. A row gets new ids each time that it is loaded to run, so attempt numbers restart
-    /// at 1.
+    /// at 1. Only a [kept step](KeptSteps) has its earlier id.
     pub execution: ExecutionId,
     /// If the user retried the row, the earlier result that this instance will replace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -115,7 +122,7 @@ pub struct BeforeRestart {
     pub lost_workers: u32,
 }
 
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
@@ -195,9 +202,8 @@ pub enum RowsAnswer {
     Prepared(RowData),
     /// The next rows. The list is empty only if no rows are left.
     Next(Vec<StoredRow>),
-    /// The next rows to retry, each with its repeat number and the earlier results of its steps. The list is empty only
-    /// if no rows are left.
-    Retried(Vec<(StoredRow, u32, Vec<Earlier>)>),
+    /// The next rows to retry. The list is empty only if no rows are left.
+    Retried(Vec<RetriedRow>),
     /// The rows cannot be read. The outcome is `error` if the pipeline is at fault, and otherwise `infra`.
     Failed(Outcome),
 }

@@ -52,9 +52,7 @@ impl JournalState {
             Entry::Released { run, execution } => self.released(*run, *execution),
             Entry::FilesLost { run, execution, reason } => self.files_lost(*run, *execution, reason),
             Entry::RebuildStarted { run, execution, rebuild } => self.rebuild_started(*run, *execution, *rebuild, at),
-            Entry::ClockJumped { run, by_ms } => {
-                self.run(*run).map(|run| *run.clock_jumps.entry(at).or_default() += by_ms)
-            }
+            Entry::ClockJumped { run, by_ms } => self.run(*run).map(|run| run.clock_jumped(*by_ms, at)),
             Entry::Transferred { run, .. } => self.run(*run).map(drop),
             Entry::ImageResolved { run, name, found, row } => self.image_resolved(*run, name, found.as_ref(), *row, at),
             Entry::Followed { run, execution, attempt, origin, log } => self.followed(
@@ -67,7 +65,10 @@ impl JournalState {
             Entry::Reused { run, execution, attempt, shared } => self.reused(*run, *execution, *attempt, shared, at),
             Entry::Detached { run, execution, attempt } => self.detached(*run, *execution, *attempt),
             Entry::RowsPrepared { run, execution, data } => self.rows_prepared(*run, *execution, data),
-            Entry::RowOpened { run, execution, opened } => self.row_opened(*run, *execution, opened, at),
+            Entry::RowOpened { run, execution, opened } => match &opened.kept {
+                Some(kept) => self.row_reopened(*run, *execution, opened, kept, at),
+                None => self.row_opened(*run, *execution, opened, at),
+            },
             Entry::RowClosed { run, execution, row, checkpoint } => self.row_closed(*run, *execution, *row, checkpoint),
             Entry::RowsReopened { run, execution } => self.rows_reopened(*run, *execution),
         };
@@ -104,6 +105,7 @@ impl JournalState {
             submitted_at: at,
             settled_at: None,
             retried_at: None,
+            timed_from: at,
             retries: 0,
             outcome: None,
             cancelled: false,

@@ -21,6 +21,11 @@ pub(crate) struct RunImage {
 }
 
 impl RunImage {
+    /// Whether the name was resolved, but no host had the image.
+    pub(crate) fn is_missing(&self) -> bool {
+        self.resolved && self.found.is_none()
+    }
+
     /// The image as a snapshot that can be transferred between hosts. `None` unless some host has failed to get the
     /// image.
     pub(crate) fn as_snapshot(&self) -> Option<StartSnapshot<'_>> {
@@ -47,9 +52,19 @@ impl Run {
     }
 
     /// If the step belongs to a data set row that chooses its own image, returns that row's first step. P32: such an
-    /// image is tracked only in the row, not in the run.
+    /// image is tracked in the row and in the store, not in the run.
     pub(crate) fn row_with_image(&self, step: usize) -> Option<usize> {
         is_of_row(step).then(|| self.root_index(step)).filter(|root| self.has_image_of_row(*root))
+    }
+
+    /// The first steps of the open rows that have chosen an image which must be pinned.
+    pub(crate) fn rows_with_images(&self) -> impl Iterator<Item = usize> {
+        self.rows.first_steps().filter(|row| self.has_image_of_row(*row) && self.image(*row).is_some())
+    }
+
+    /// The first steps of the open rows that have chosen this image, and have a pin for it.
+    pub(crate) fn rows_pinned_to(&self, name: &ImageName) -> impl Iterator<Item = usize> {
+        self.rows_with_images().filter(move |row| self.resolved_image(*row).is_some() && self.image_name(*row) == *name)
     }
 
     /// The image that a step's files start from.
@@ -172,24 +187,22 @@ impl Run {
 
     /// The images of a step that the run tried to resolve but did not find.
     pub(crate) fn unresolved_images(&self, step: usize) -> impl Iterator<Item = ImageName> {
-        self.pulled_images(step).filter(move |name| self.found_none(name) && !self.is_named_by_row(step, name))
+        self.pulled_images(step).filter(move |name| self.image_named(step, name).is_some_and(RunImage::is_missing))
     }
 
     /// Whether the run tried to resolve an image but did not find it.
     pub(crate) fn found_none(&self, name: &ImageName) -> bool {
-        self.images.get(name).is_some_and(|image| image.resolved && image.found.is_none())
+        self.images.get(name).is_some_and(RunImage::is_missing)
     }
 
     /// Whether `name` is allowed to be pinned to a different image, now that no host can get the image that it is
     /// pinned to.
     pub(crate) fn may_give_up(&self, step: usize, name: &ImageName) -> bool {
-        if self.is_named_by_row(step, name) {
-            return self.planned(step).spec.features.pull.is_none();
-        }
+        let Some(image) = self.image_named(step, name) else { return false };
         // Allow a new pin only after an attempt has failed to get the current one. Each new pin then uses up an
-        // attempt, so a step cannot loop forever.
+        // attempt, so a step cannot loop forever. The attempt's end counts too, in case the clock was set back.
         let has_tried = |attempt: &AttemptState| {
-            attempt.dispatched_at >= self.images[name].resolved_at
+            attempt.ended_at.is_some_and(|ended_at| ended_at.min(attempt.dispatched_at) >= image.resolved_at)
                 && (attempt.missed_its_image() || attempt.had_differing_image())
         };
         self.steps[step].attempts.iter().any(has_tried) && !self.may_have_used(name)

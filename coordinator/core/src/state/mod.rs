@@ -6,11 +6,13 @@ mod attempt_state;
 mod attempts;
 mod blame;
 mod check;
+mod clock;
 mod compact;
 mod evaluated;
 mod files;
 mod graph;
 mod images;
+mod kept_steps;
 mod recipes;
 mod reopen;
 mod results;
@@ -38,11 +40,11 @@ use self::compact::{CompactPipeline, CompactStep};
 use self::evaluated::Evaluated;
 pub(crate) use self::files::{StartSnapshot, StepFiles};
 pub(crate) use self::graph::Graph;
-use self::images::RunImage;
+pub(crate) use self::images::RunImage;
 pub(crate) use self::rows::RowSet;
 use self::rows::Rows;
 use self::steps::Steps;
-pub(crate) use self::steps::{in_same_row, is_of_row, member_of};
+pub(crate) use self::steps::{in_same_row, is_of_row, member_of, of_opening};
 use super::journal::{End, ImageName, Millis, RunOutcome};
 
 /// Every run in memory, and every worker that ever joined.
@@ -71,6 +73,8 @@ pub(crate) struct Run {
     pub(crate) settled_at: Option<Millis>,
     /// When the user retried the run last.
     pub(crate) retried_at: Option<Millis>,
+    /// When the run's timeout began to count: at the submission or the last retry, by the clock as it is set now.
+    pub(crate) timed_from: Millis,
     /// How often the user retried the run.
     pub(crate) retries: u32,
     pub(crate) outcome: Option<RunOutcome>,

@@ -34,6 +34,8 @@ impl JournalState {
         run.outcome = None;
         run.settled_at = None;
         run.retried_at = Some(at);
+        run.timed_from = at;
+        run.clock_jumps.clear();
         run.retries += 1;
         run.cancelled = false;
         run.stopped_by = None;

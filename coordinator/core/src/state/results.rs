@@ -107,6 +107,7 @@ impl Run {
             cached: result.is_some_and(|result| result.cached),
             container: result.and_then(|result| result.container_use),
             exec_ms: result.filter(|_| has_started).map(|result| result.phases.exec_ms),
+            restarted: self.was_restarted(step),
         }
     }
 

@@ -39,6 +39,12 @@ impl Run {
         row.earlier[self.rows.set_of(step)?.place(member_of(step))]
     }
 
+    /// Whether a step's row has been restarted because its files were lost, before or after a retry by the user.
+    pub(crate) fn was_restarted(&self, step: usize) -> bool {
+        self.rows.row_of(step).is_some_and(|row| row.restarts > 0)
+            || self.earlier_result(step).is_some_and(|earlier| earlier.counted.restarted)
+    }
+
     /// Whether a row's step had failed, and the user has asked to run the failed rows again.
     pub(crate) fn retries_failure(&self, step: usize) -> bool {
         self.earlier_result(step).is_some_and(|earlier| earlier.counted.verdict == Verdict::Failed)
@@ -100,5 +106,6 @@ impl RowSet {
         checkpoint.cursor.retries_left = covered;
         checkpoint.began_at = None;
         checkpoint.closed = 0;
+        checkpoint.kept_bytes = 0;
     }
 }

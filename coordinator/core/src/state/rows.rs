@@ -39,6 +39,8 @@ pub(crate) struct Rows {
     pub(crate) open_in: BTreeMap<PoolName, usize>,
     /// The total size of the JSON of all rows that are in progress.
     pub(crate) open_bytes: usize,
+    /// Whether the rows of some step choose their images.
+    pub(crate) name_images: bool,
 }
 
 /// A step with `for_each`, together with the later steps that start from its files and so also run once per row.
@@ -77,6 +79,8 @@ pub(crate) struct OpenRow {
     pub(crate) restarts: u32,
     /// What each of the row's steps had done before those restarts.
     before_restart: Vec<BeforeRestart>,
+    /// The steps that have their results from before the user's retry, each with the last line that it has printed.
+    pub(crate) kept: BTreeMap<usize, Option<String>>,
     /// The pinning state of the image that this row chooses. `None` unless the row has its own image and that image
     /// must be pinned.
     pub(super) image: Option<RunImage>,
@@ -103,7 +107,22 @@ impl Rows {
             set.checkpoint.counts.push(RowCounts::default());
             rows.heads.insert(index, head);
         }
+        rows.name_images = rows.sets.values().any(|set| !set.for_each.image_fields.is_empty());
         rows
+    }
+
+    /// A copy without the rows that are in memory.
+    pub(super) fn without_rows(&self) -> Self {
+        Self { sets: self.sets.clone(), heads: self.heads.clone(), name_images: self.name_images, ..Self::default() }
+    }
+
+    /// The first step of each row in progress.
+    pub(super) fn first_steps(&self) -> impl Iterator<Item = usize> {
+        self.in_memory.iter().filter(|(_, row)| !row.is_closed).map(|(first, _)| *first)
+    }
+
+    pub(super) fn images_mut(&mut self) -> impl Iterator<Item = &mut RunImage> {
+        self.in_memory.values_mut().filter_map(|row| row.image.as_mut())
     }
 
     /// Returns the `for_each` step that supplies the rows of `member`. `None` if `member` does not run once per row.
@@ -303,7 +322,7 @@ impl OpenRow {
     }
 
     fn new(opened: &OpenedRow, for_each: &ForEach) -> Self {
-        let OpenedRow { row, repeat, steps, cursor: _, restarts } = opened;
+        let OpenedRow { row, repeat, steps, cursor: _, restarts, kept: _ } = opened;
         let content = row.file.as_ref().map_or(&*row.json, |file| file.blob.as_str());
         Self {
             id: opened.id(),
@@ -326,6 +345,7 @@ impl OpenRow {
             earlier: steps.iter().map(|step| step.earlier).collect(),
             restarts: *restarts,
             before_restart: steps.iter().map(|step| step.before_restart).collect(),
+            kept: BTreeMap::new(),
             image: None,
             is_closed: false,
         }

@@ -28,7 +28,7 @@ pub use self::missing::Missing;
 pub use self::rows::{RowView, RowsView};
 pub use self::waiting::WaitsFor;
 use super::journal::Millis;
-pub use super::journal::{Origin, RowCounts, RunOutcome, Verdict};
+pub use super::journal::{Origin, RateRange, RowCounts, RunOutcome, Verdict};
 
 /// A run in a list.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -10,7 +10,7 @@ use crate::state::{AttemptState, member_of};
 
 impl Core {
     /// Builds the view of the step at `index`, or returns `None` if that step does not belong to a data set row. The
-    /// caller fills in the [last line of output](RowView::last_line).
+    /// caller fills in the [last line of output](RowView::last_line) of a step that has just run.
     pub fn row_view(&self, run: RunId, index: usize) -> Option<RowView> {
         let run = self.state.runs.get(&run)?;
         let step = run.steps.get(index)?;
@@ -31,8 +31,9 @@ impl Core {
             earlier_attempts: earlier.map_or(0, |earlier| earlier.attempts).saturating_add(row.restarts),
             flaky: step.has_passed() && (has_failed || earlier.is_some_and(|earlier| earlier.failed)),
             tried_again: run.was_tried_again(index),
+            restarted: run.was_restarted(index),
             infra_hosts: step.attempts.iter().filter(|it| ended_as(it, Verdict::Infra)).filter_map(host).collect(),
-            last_line: None,
+            last_line: row.kept.get(&index).cloned().flatten(),
             view: step_view(run, index),
         })
     }
@@ -51,7 +52,7 @@ impl RowView {
             attempt.outcome.as_ref().is_some_and(|outcome| Verdict::of_row(outcome, has_judged) == Verdict::Failed)
         };
         Some(Earlier {
-            counted: Counted { verdict, cached, container, exec_ms },
+            counted: Counted { verdict, cached, container, exec_ms, restarted: self.restarted },
             attempts: self.earlier_attempts.saturating_add(u32::try_from(attempts.len()).unwrap_or(u32::MAX)),
             failed: self.flaky || self.tried_again || attempts.iter().any(has_failed),
         })

@@ -63,6 +63,9 @@ pub struct RowView {
     /// lack this field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub tried_again: bool,
+    /// Whether the row has started again from its first step, because its files were lost. Added in format 13.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub restarted: bool,
     /// The hosts on which the row's attempts ended as `infra`, once for each attempt.
     pub infra_hosts: Vec<String>,
     /// The last line that the row wrote to stderr, or else to stdout, cut to 200 bytes. Set only if the row did not

@@ -86,7 +86,9 @@ impl<'a> Timeline<'a> {
             None => step.name == written,
         })?;
         let mut timeline = Self::begin(run, pipeline, step, row, name, *at);
-        entries[1..].iter().for_each(|(at, entry)| timeline.follow(*at, entry));
+        for (at, entry) in entries[1..].iter().copied().flat_map(|(at, entry)| entry.with_kept(*at)) {
+            timeline.follow(at, entry);
+        }
         Some(timeline)
     }
 
@@ -204,8 +206,9 @@ impl<'a> Timeline<'a> {
             Entry::CancelAsked { by, .. } => self.run_cancelled(at, by),
             Entry::ClockJumped { by_ms, .. } if self.phase() != StepPhase::Settled => {
                 let text = format!(
-                    "the coordinator's clock jumped ahead by {}, which does not count towards timeouts",
-                    time(*by_ms)
+                    "the coordinator's clock jumped {} by {}, which does not count towards timeouts",
+                    if *by_ms < 0 { "back" } else { "ahead" },
+                    time(by_ms.unsigned_abs())
                 );
                 self.add(at, About::Waits, text);
             }
@@ -233,6 +236,9 @@ impl<'a> Timeline<'a> {
             }
             Entry::RowsPrepared { execution, data, .. } if *execution == own => {
                 self.add(at, About::Waits, format!("its rows were read: there are {}", data.count));
+            }
+            Entry::RowOpened { opened, .. } if opened.kept.is_some() && self.phase() == StepPhase::Settled => {
+                self.add(at, About::Asked, "the user retried the row, and this step kept its result".to_owned());
             }
             Entry::RowOpened { opened, .. } if opened.steps.iter().any(|step| step.execution == own) => {
                 let again = match (opened.restarts, opened.steps[0].earlier) {

@@ -43,13 +43,16 @@ mod source_updates;
 mod transfers;
 
 // Steps that use the results of others.
+mod clock_set_back;
 mod computed_matrices;
 mod conditions;
 mod inputs_and_values;
 mod random_pipelines;
 mod row_faults;
 mod row_images;
+mod row_pins;
 mod row_restarts;
+mod row_retries;
 mod rows;
 
 // Steps that need not run.

@@ -1,13 +1,17 @@
 //! Random pipelines with conditions, values, computed matrices, approvals and rows, under failures, lost files, cancels,
-//! retries and new leaders. Whatever happens, a run settles, the journal replays, and no snapshot stays.
+//! retries and new leaders. Whatever happens, a run settles, the journal replays, and no snapshot stays
+//! unless its row has no score.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use longshore_core::journal::{Input, NotPassed};
+use longshore_core::journal::{Input, NotPassed, Verdict};
+use longshore_core::view::RowView;
+use longshore_pipeline::RowId;
 use longshore_protocol::job::Base;
-use longshore_protocol::outcome::CancelledBy;
+use longshore_protocol::outcome::{CancelledBy, InfraCause};
 use longshore_protocol::output::Offsets;
-use longshore_protocol::{Outcome, RunId};
+use longshore_protocol::{InfraStage, Outcome, RunId, SnapshotId};
 
 use crate::harness::{Batch, FAILED, TestCore, claim_of, engine_failure, outputs, parsed};
 
@@ -86,9 +90,34 @@ fn rows(dice: &mut Dice) -> String {
 struct World {
     batch: Batch,
     dice: Dice,
+    /// The snapshots that steps have had whenever the run was settled.
+    made: Vec<SnapshotId>,
 }
 
 impl World {
+    fn rows(&self) -> BTreeMap<RowId, Vec<RowView>> {
+        let mut rows = BTreeMap::<_, Vec<_>>::new();
+        for view in self.batch.core.rows.results.values() {
+            rows.entry(view.id).or_default().push(view.clone());
+        }
+        rows
+    }
+
+    /// Retries the run without its failures, and checks that a row without a score keeps its answer or is restarted.
+    fn score_again(&mut self, run: RunId, file: &str) {
+        let before = self.rows();
+        let has_parent_passed = self.batch.core.outcome(run, "s0") == Some(Outcome::Passed);
+        self.batch.does(|core| core.retry(run, &[NotPassed::Infra]));
+        self.settle(run, file);
+        let after = self.rows();
+        for (id, steps) in before.iter().filter(|_| has_parent_passed) {
+            let lacks_score = steps.iter().any(|it| it.verdict == Some(Verdict::Infra));
+            if lacks_score && steps[0].verdict == Some(Verdict::Passed) && !after[id][0].restarted {
+                assert_eq!(after[id][0], steps[0], "{file}");
+            }
+        }
+    }
+
     fn end_a_job(&mut self) {
         let job = self.batch.jobs.swap_remove_back(self.dice.below(self.batch.jobs.len())).unwrap();
         let values = outputs("out", &[("list", ["[]", "[1]", "[1, 2]", "[1, 2]", "no list"][self.dice.below(5)])]);
@@ -103,6 +132,10 @@ impl World {
                 Outcome::Cancelled { by: CancelledBy::User }
             }
             (2..=4, _) => FAILED,
+            // The fleet does not retry this fault.
+            (6 | 7, _) if job.spec.features.row.is_some() => {
+                Outcome::infra(InfraStage::Exec, InfraCause::InvalidValues)
+            }
             _ => Outcome::Passed,
         };
         self.batch.does(|core| core.hand_out(&job, outcome, values));
@@ -155,9 +188,13 @@ impl World {
             .iter()
             .chain(of_rows.map(|row| &row.view))
             .flat_map(|step| step.rebuilds.iter().flat_map(|it| &it.attempts).chain(&step.attempts));
-        for snapshot in attempts.filter_map(|attempt| attempt.snapshot.as_ref()) {
+        self.made.extend(attempts.filter_map(|attempt| attempt.snapshot.clone()));
+        let lacks_score = |view: &RowView| matches!(view.verdict, Some(Verdict::Infra | Verdict::Cancelled));
+        let waiting = self.rows().into_values().filter(|steps| steps.iter().any(lacks_score)).flatten();
+        let kept: Vec<_> = waiting.filter_map(|mut step| step.view.attempts.pop()?.snapshot).collect();
+        for snapshot in &self.made {
             assert!(
-                snapshot.is_cached() || self.batch.removed.contains(snapshot),
+                snapshot.is_cached() || self.batch.removed.contains(snapshot) || kept.contains(snapshot),
                 "{snapshot} stays: {file}{steps:#?}"
             );
         }
@@ -176,11 +213,14 @@ fn every_run_settles_and_leaves_no_snapshot() {
             core.join_newest("a", 50);
         }
         println!("seed {seed}\n{file}");
-        let mut world = World { batch: Batch::of(core), dice };
+        let mut world = World { batch: Batch::of(core), dice, made: Vec::new() };
         // A run's id decides the jitter of its backoffs.
         let run = format!("{seed:032x}").parse().unwrap();
         world.batch.does(|core| core.submit_pipeline(run, "t", parsed(&file)));
         world.settle(run, &file);
+        if seed % 4 == 3 {
+            world.score_again(run, &file);
+        }
         for only in [&[NotPassed::Failed][..], &[NotPassed::NotRun], &[]] {
             world.batch.does(|core| core.retry(run, only));
             world.settle(run, &file);

@@ -143,7 +143,7 @@ fn time_that_the_clock_skips_counts_for_no_timeout() {
         let timed = submit_with_timeout(&mut core, vec![step("s")]);
         let (queued, _) = core.submit(vec![with_queue_timeout(step("s"))]);
         core.now += 20_000 + HOUR_MS;
-        assert_eq!(core.input(&Input::ClockJumped { by_ms: HOUR_MS }).entry_types(), ["clock_jumped"; 2]);
+        assert_eq!(core.input(&Input::ClockJumped { by_ms: HOUR_MS.cast_signed() }).entry_types(), ["clock_jumped"; 2]);
         if restarts {
             core.restart();
         }

@@ -84,6 +84,7 @@ fn result(step: &StepView) -> String {
     let unscored = rows.total.unwrap_or(0).saturating_sub(scored);
     rate.into_iter()
         .chain((unscored > 0).then(|| format!("{} without a score", count(unscored))))
+        .chain(format::rate_range(rows.counts.rate_range()).map(|range| format!("possible rate {range}")))
         .collect::<Vec<_>>()
         .join(", ")
 }

@@ -76,7 +76,10 @@ impl KeptRun {
         let mut names = BTreeMap::new();
         let mut ran_on = BTreeMap::new();
         let mut base_bytes = BTreeMap::new();
-        for entry in entries {
+        // Read the openings of rows first, because they name the steps whose entries a retried row has kept.
+        let opening = |entry: &&Entry| matches!(entry, Entry::RowOpened { .. });
+        let with_kept = entries.iter().flat_map(|entry| entry.with_kept(0)).map(|(_, entry)| entry);
+        for entry in entries.iter().filter(opening).chain(with_kept) {
             match entry {
                 Entry::Submitted { run, pipeline, .. } => {
                     names

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use longshore_core::NotRetried;
-use longshore_core::journal::{CacheChange, CacheKey, Entry, RowsWanted, SecretsWanted};
+use longshore_core::journal::{CacheChange, CacheKey, Entry, ImageName, PinChange, RowsWanted, SecretsWanted};
 use longshore_protocol::broker::Delivery;
 use longshore_protocol::output::Offsets;
 use longshore_protocol::{Attempt, ExecutionId, RunId};
@@ -19,6 +19,8 @@ pub(super) struct Changes {
     pub(super) batch: Batch,
     /// Changes of cache records that are not in the batch yet.
     pub(super) cache: Vec<(CacheKey, CacheChange)>,
+    /// Changes of image pins that are not in the batch yet.
+    pub(super) image_pins: Vec<((RunId, ImageName), PinChange)>,
     /// Secrets that must be sent to workers, and whose messages have not been added to the outbox yet.
     pub(super) secrets: Vec<SecretsWanted>,
     /// Data rows to read once the batch is saved.

@@ -1,7 +1,8 @@
 //! The one writer: passes each input of a batch to the core and saves what follows in one transaction (P3).
 //!
 //! * [`commands`], [`submit`], [`messages`], [`output`] and [`reports`] turn inputs into inputs of the core;
-//! * [`cache`] answers what the core wants to know of cache records, [`secrets`] sends what it grants;
+//! * [`cache`] answers what the core wants to know of cache records, and [`image_pins`] of image pins;
+//! * [`secrets`] sends what the core grants;
 //! * [`changes`] collects what the core decides: journal entries, changed views, messages to publish;
 //! * [`rows`] adds the results of rows, [`webhooks`] the deliveries for what was settled;
 //! * [`save`] writes them in one transaction, then publishes, replies and acks.
@@ -12,6 +13,7 @@ mod changes;
 mod commands;
 mod documents;
 mod gauges;
+mod image_pins;
 mod messages;
 mod output;
 mod reports;
@@ -128,7 +130,7 @@ impl Writer {
             self.copies.add(follower, log, &self.tasks);
         }
         self.apply(&Input::Lead { epoch: self.epoch }, &mut changes);
-        self.serve_cache(&mut changes).await?;
+        self.serve_lookups(&mut changes).await?;
         changes.workers_changed = true;
         self.save(changes, 1).await
     }
@@ -150,7 +152,7 @@ impl Writer {
                 Arrival::Renew => (renew, changes.workers_changed) = (true, true),
             }
         }
-        self.serve_cache(&mut changes).await?;
+        self.serve_lookups(&mut changes).await?;
         self.send_secrets(&mut changes).await?;
         self.logs.write(&mut self.counters.change, &mut changes.batch);
         if changes.is_empty() && !renew {
@@ -162,12 +164,19 @@ impl Writer {
         self.save(changes, inputs).await
     }
 
+    /// Answers what the core wants to know from the store, and adds what it wants to store to the batch.
+    async fn serve_lookups(&mut self, changes: &mut Changes) -> Result<(), StoreError> {
+        self.look_up_pins(changes).await?;
+        self.serve_cache(changes).await?;
+        self.change_pins(changes).await
+    }
+
     /// Sets the time of a batch. The core is told about a clock jump first, because otherwise its timeouts would count
     /// the skipped time.
     fn read_clock(&mut self, changes: &mut Changes) {
         self.now = self.clock.now();
         if let Some(by_ms) = self.clock.take_jump() {
-            tracing::warn!(by_ms, "the host's clock has jumped ahead; timeouts do not count the skipped time");
+            tracing::warn!(by_ms, "the host's clock has jumped, which timeouts do not count");
             self.apply(&Input::ClockJumped { by_ms }, changes);
         }
     }
@@ -180,11 +189,13 @@ impl Writer {
 
     /// How long until the core wants to be woken.
     pub(crate) fn time_to_wakeup(&mut self) -> Option<Duration> {
-        if self.core.cache_lookups().next().is_some() {
+        if self.core.cache_lookups().next().is_some() || self.core.pin_lookups().next().is_some() {
             return Some(Duration::ZERO);
         }
         let at = self.core.next_wakeup()?;
-        Some(Duration::from_millis(at.saturating_sub(self.clock.now())))
+        let now = self.clock.now();
+        // The core's timers are out of date until it has been told about a jump.
+        Some(Duration::from_millis(if self.clock.has_jumped() { 0 } else { at.saturating_sub(now) }))
     }
 
     /// When the last transaction was saved.
@@ -194,8 +205,19 @@ impl Writer {
 
     /// Passes an input to the core and collects what it decides.
     fn apply(&mut self, input: &Input, changes: &mut Changes) {
-        let Decision { entries, effects, secrets, rows_wanted, comparisons, cache, runs, touched, fenced, repeats } =
-            self.core.apply(input, self.now);
+        let Decision {
+            entries,
+            effects,
+            secrets,
+            rows_wanted,
+            comparisons,
+            cache,
+            image_pins,
+            runs,
+            touched,
+            fenced,
+            repeats,
+        } = self.core.apply(input, self.now);
         for kind in fenced {
             count_fenced(kind.word());
         }
@@ -213,6 +235,7 @@ impl Writer {
             self.comparisons.start(comparison, self.shared.blobs.clone(), &self.tasks);
         }
         changes.cache.extend(cache);
+        changes.image_pins.extend(image_pins);
         changes.secrets.extend(secrets);
         changes.rows_wanted.extend(rows_wanted);
         changes.runs.extend(runs);

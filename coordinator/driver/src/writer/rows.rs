@@ -33,11 +33,12 @@ impl Writer {
         {
             let execution = view.view.execution;
             if view.view.outcome.as_ref().is_some_and(|outcome| !outcome.is_passed()) {
-                view.last_line = self.last_lines.get(&execution).cloned().flatten();
+                view.last_line = self.last_lines.get(&execution).cloned().flatten().or(view.last_line);
             }
             let closed = changes.closed_rows.get(&execution);
-            let journal = closed.map(|it| it.journal.clone());
-            let keeps = closed.is_some_and(|it| it.keeps);
+            let kept = view.verdict.is_none().then(|| self.rows.kept_steps(execution)).flatten();
+            let keeps = kept.is_some() || closed.is_some_and(|it| it.keeps);
+            let journal = kept.or_else(|| closed.map(|it| it.journal.clone()));
             results.insert((run, view.of.clone(), view.id), ResultRow { run, view, journal, keeps });
         }
         changes.batch.results = results.into_values().collect();

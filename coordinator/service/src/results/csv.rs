@@ -64,7 +64,7 @@ impl Columns {
         out.extend([HEADER, ","]);
         self.values.iter().for_each(|name| cell(&format!("values.{name}"), out));
         self.fields.iter().for_each(|name| cell(&format!("fields.{name}"), out));
-        out.push_str("other,tried_again,out_of_memory\r\n");
+        out.push_str("other,tried_again,out_of_memory,restarted\r\n");
     }
 
     pub(super) fn line(&self, record: &Record, out: &mut String) {
@@ -118,6 +118,7 @@ impl Columns {
         // columns in `HEADER`, because the later columns vary with the data.
         cell(&record.tried_again.to_string(), out);
         cell(&record.out_of_memory.to_string(), out);
+        cell(&record.restarted.to_string(), out);
         out.pop();
         out.push_str("\r\n");
     }

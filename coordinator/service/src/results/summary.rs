@@ -171,6 +171,7 @@ impl<'a> Sums<'a> {
             flaky: self.flaky,
             flaky_count: self.flaky_count,
             tried_again: self.tried_again,
+            restarted: member.rows.counts.restarted,
             out_of_memory: self.out_of_memory,
             cached: member.rows.counts.cached,
             containers: member.rows.counts.containers.clone(),

@@ -16,8 +16,7 @@ const MEANS_MAX: usize = 256;
 pub(super) struct Tally {
     counts: Counts,
     clusters: Clusters,
-    /// The pass@k estimate for each k. Each `rate` holds a sum until [`finish`](Self::finish) turns it into a mean.
-    pass_at_k: Vec<PassAtK>,
+    pass_at_k: Vec<SumsAtK>,
     means: BTreeMap<String, Mean>,
     /// The number of the data row that was added last. `row` accumulates the results of that row's repeats.
     row_number: u64,
@@ -32,6 +31,21 @@ pub(super) struct Tally {
 struct Trials {
     scored: u32,
     passed: u32,
+    /// The results that are `infra` or `unscored`.
+    missing: u32,
+}
+
+/// The sums of the pass@k estimates of rows or tasks, for one k.
+#[derive(Default)]
+struct SumsAtK {
+    k: u32,
+    rate: f64,
+    /// How many rows or tasks have k scored results.
+    rows: u64,
+    low: f64,
+    high: f64,
+    /// How many rows or tasks have k results that are scored or missing.
+    rows_in_range: u64,
 }
 
 impl Tally {
@@ -39,7 +53,7 @@ impl Tally {
         Self {
             counts: Counts::default(),
             clusters: Clusters::default(),
-            pass_at_k: ks.iter().map(|k| PassAtK { k: *k, rate: 0.0, rows: 0 }).collect(),
+            pass_at_k: ks.iter().map(|k| SumsAtK { k: *k, ..SumsAtK::default() }).collect(),
             means: BTreeMap::new(),
             row_number: 0,
             row: Trials::default(),
@@ -51,7 +65,7 @@ impl Tally {
     pub(super) fn add(&mut self, record: &Record) {
         let Some(verdict) = record.verdict else { return };
         self.counts.add(verdict, 1);
-        if !matches!(verdict, Verdict::Passed | Verdict::Failed) {
+        if matches!(verdict, Verdict::Skipped | Verdict::Cancelled) {
             return;
         }
         if self.row_number != record.number {
@@ -63,6 +77,10 @@ impl Tally {
             Some(tasks) => tasks.entry(digest(task_of(&record.key))).or_default(),
             None => &mut self.row,
         };
+        if matches!(verdict, Verdict::Infra | Verdict::Unscored) {
+            trials.missing += 1;
+            return;
+        }
         trials.scored += 1;
         trials.passed += u32::from(verdict == Verdict::Passed);
         for (name, value) in record.values.iter().filter_map(|(name, value)| Some((name, value.as_f64()?))) {
@@ -78,11 +96,17 @@ impl Tally {
         }
     }
 
-    fn add_trials(&mut self, Trials { scored, passed }: Trials) {
+    fn add_trials(&mut self, Trials { scored, passed, missing }: Trials) {
         self.clusters.add(scored.into(), passed.into());
-        for at in self.pass_at_k.iter_mut().filter(|at| at.k <= scored) {
-            at.rate += pass_at_k(scored, passed, at.k);
-            at.rows += 1;
+        let all = scored + missing;
+        for at in self.pass_at_k.iter_mut().filter(|at| at.k <= all) {
+            at.low += pass_at_k(all, passed, at.k);
+            at.high += pass_at_k(all, passed + missing, at.k);
+            at.rows_in_range += 1;
+            if at.k <= scored {
+                at.rate += pass_at_k(scored, passed, at.k);
+                at.rows += 1;
+            }
         }
     }
 
@@ -91,7 +115,21 @@ impl Tally {
             self.add_trials(trials);
         }
         let with_rows = self.pass_at_k.into_iter().filter(|at| at.rows > 0);
-        let pass_at_k = with_rows.map(|at| PassAtK { rate: at.rate / at.rows as f64, ..at }).collect();
-        Scores { counts: self.counts, pass_rate: self.clusters.pass_rate(), pass_at_k, means: self.means }
+        let mean = |at: SumsAtK| PassAtK {
+            k: at.k,
+            rate: at.rate / at.rows as f64,
+            rate_low: Some(at.low / at.rows_in_range as f64),
+            rate_high: Some(at.high / at.rows_in_range as f64),
+            rows: at.rows,
+        };
+        let range = self.counts.rate_range();
+        Scores {
+            counts: self.counts,
+            pass_rate: self.clusters.pass_rate(),
+            pass_rate_low: range.map(|range| range.low),
+            pass_rate_high: range.map(|range| range.high),
+            pass_at_k: with_rows.map(mean).collect(),
+            means: self.means,
+        }
     }
 }

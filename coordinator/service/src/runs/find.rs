@@ -3,8 +3,11 @@
 use std::sync::Arc;
 
 use longshore_core::view::{RunSummary, RunView};
+use longshore_driver::clock_jumps::SET_BACK_MS_MIN;
 use longshore_protocol::RunId;
-use longshore_storage::store::runs::{RunFilter, RunState};
+use longshore_protocol::process::wall_ms;
+use longshore_storage::history::History;
+use longshore_storage::store::runs::{Cursor, RunFilter, RunState};
 use longshore_storage::store::{Store, StoreError};
 
 use super::wake::{OtherProcess, Wake};
@@ -65,10 +68,44 @@ impl Service {
 
     /// At most `limit` runs, newest first.
     pub async fn list_runs(&self, filter: &RunFilter, limit: u32) -> Result<Vec<RunSummary>, StoreError> {
-        match &self.history {
-            Some(history) => Ok(history.list(filter, limit).await?.runs),
-            None => self.store.list_runs(filter, limit).await,
+        self.list_from(self.history.as_ref(), filter, limit).await
+    }
+
+    /// Like [`list_runs`](Self::list_runs), but without the runs of this machine's other processes.
+    pub async fn list_own_runs(&self, filter: &RunFilter, limit: u32) -> Result<Vec<RunSummary>, StoreError> {
+        self.list_from(None, filter, limit).await
+    }
+
+    /// Runs from before the clock was set back may be dated in the future. They are not the newest, so they go last.
+    async fn list_from(
+        &self,
+        history: Option<&History>,
+        filter: &RunFilter,
+        limit: u32,
+    ) -> Result<Vec<RunSummary>, StoreError> {
+        let by_date = |before, limit| async move {
+            let filter = RunFilter { before, ..filter.clone() };
+            match history {
+                Some(history) => Ok(history.list(&filter, limit).await?.runs),
+                None => self.store.list_runs(&filter, limit).await,
+            }
+        };
+        let horizon = Cursor { submitted_at_ms: wall_ms() + SET_BACK_MS_MIN, run: RunId::new() };
+        let is_ahead = |at_ms| at_ms > horizon.submitted_at_ms;
+        let mut runs = by_date(filter.before, limit).await?;
+        if filter.before.is_some_and(|cursor| is_ahead(cursor.submitted_at_ms)) {
+            runs.retain(|run| is_ahead(run.submitted_at_ms));
+            return Ok(runs);
         }
+        let has_some_ahead = runs.first().is_some_and(|run| is_ahead(run.submitted_at_ms));
+        if has_some_ahead {
+            runs = by_date(Some(horizon), limit).await?;
+        }
+        let room = limit.saturating_sub(u32::try_from(runs.len()).unwrap_or(u32::MAX));
+        if room > 0 && (has_some_ahead || filter.before.is_some()) {
+            runs.extend(by_date(None, room).await?.into_iter().filter(|run| is_ahead(run.submitted_at_ms)));
+        }
+        Ok(runs)
     }
 
     /// Subscribes to a run's changes. Call this before the first read of the store, so that no change is missed.

@@ -53,8 +53,8 @@ pub struct Batch {
     /// Deletes a limited number of the documents that have expired by this time, before `documents` is written.
     pub expire_documents: Option<Millis>,
     /// The runs to delete, after the batch's other changes are written. This deletes their journal entries, views,
-    /// results, logs, and the cache records of those logs. A very large run may be deleted only in part, cache records
-    /// first. Repeat the deletion until the run is unknown.
+    /// results, image pins, logs, and the cache records of those logs. A very large run may be deleted only in
+    /// part, cache records first. Repeat the deletion until the run is unknown.
     pub deleted: Vec<RunId>,
 }
 

@@ -91,6 +91,9 @@ pub enum Kind {
     ActionsCacheEntry,
     /// How often a repository's warm directories were emptied. New in format 13.
     WarmGeneration,
+    /// What an image name means in a run whose rows name their images. Its id begins with the run's id in hex digits,
+    /// and it is deleted with that run. New in format 13.
+    ImagePin,
     /// The counter that numbers a repository's runs.
     RunNumber,
     /// Whether a pipeline is failing on its repository's default branch.

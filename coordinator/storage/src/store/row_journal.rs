@@ -23,7 +23,8 @@ pub struct RowJournal(pub Vec<u8>);
 pub struct StoredResult {
     /// The row as the API shows it.
     pub view: RowView,
-    /// The journal entries of the data row. Set only for the step with `for_each`, once the row has finished.
+    /// The journal entries of the data row. Set only for the step with `for_each`, once the row has finished. While a
+    /// retried row that keeps steps is open, this holds its `RowOpened` entry.
     pub journal: Option<RowJournal>,
 }
 
@@ -58,8 +59,8 @@ impl dyn Store + '_ {
             Some(rows) => self.result(run, &rows.head, id).await?,
             None => None,
         };
-        let own =
-            stored.and_then(|stored| stored.journal).map(|journal| journal.rows()).transpose()?.unwrap_or_default();
+        let archived = stored.filter(|stored| stored.view.verdict.is_some()).and_then(|stored| stored.journal);
+        let own = archived.map(|journal| journal.rows()).transpose()?.unwrap_or_default();
         let last = own.last().map_or(u64::MAX, |row| row.seq);
         let all = rows.into_iter().chain(own).filter(|row| row.seq <= last);
         let by_seq: BTreeMap<_, _> = all.map(|row| (row.seq, (row.at_ms, row.entry))).collect();

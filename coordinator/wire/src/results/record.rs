@@ -61,6 +61,9 @@ pub struct Record {
     /// Whether the row was retried after a failure, by a `retry` rule or on request.
     #[serde(default)]
     pub tried_again: bool,
+    /// Whether the row started again from its first step, because its files were lost.
+    #[serde(default)]
+    pub restarted: bool,
     /// Whether the kernel killed one of the row's processes for lack of memory, even if the command continued.
     #[serde(default)]
     pub out_of_memory: bool,
@@ -78,7 +81,19 @@ impl Record {
     pub fn of(row: RowView) -> Self {
         let seconds = row.exec_ms().map(to_seconds);
         let RowView {
-            of, id, key, fields, verdict, host, earlier_attempts, flaky, tried_again, last_line, view, ..
+            of,
+            id,
+            key,
+            fields,
+            verdict,
+            host,
+            earlier_attempts,
+            flaky,
+            tried_again,
+            restarted,
+            last_line,
+            view,
+            ..
         } = row;
         let usage = view.attempts.last().and_then(|last| last.usage);
         let observed = view.attempts.last().and_then(|last| last.observed.as_ref());
@@ -98,6 +113,7 @@ impl Record {
             cached: view.cached,
             flaky,
             tried_again: tried_again || flaky,
+            restarted,
             out_of_memory: outcome == Some(&Outcome::OomKilled) || observed.is_some_and(|it| it.has_memory_kill()),
             ..Self::empty(of, id, key, fields)
         };
@@ -139,6 +155,7 @@ impl Record {
             cached: false,
             flaky: false,
             tried_again: false,
+            restarted: false,
             out_of_memory: false,
             fields,
             whole_row: None,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use longshore_core::view::Verdict;
+use longshore_core::view::{RateRange, Verdict};
 use longshore_pipeline::SampleCounts;
 use longshore_protocol::reuse::ContainerUse;
 use longshore_protocol::{Outcome, StepName};
@@ -55,6 +55,9 @@ pub struct Summary {
     /// How many rows were retried after a failure, whatever the result.
     #[serde(default)]
     pub tried_again: u64,
+    /// How many rows started again from their first step, and so got a new answer, because their files were lost.
+    #[serde(default)]
+    pub restarted: u64,
     /// In how many rows the kernel killed a process for lack of memory.
     #[serde(default)]
     pub out_of_memory: u64,
@@ -113,6 +116,11 @@ impl Counts {
         self.passed + self.failed
     }
 
+    /// The pass rates that the `infra` and `unscored` results allow.
+    pub fn rate_range(&self) -> Option<RateRange> {
+        RateRange::of(self.passed, self.failed, self.infra + self.unscored)
+    }
+
     /// The number of results with any verdict.
     pub fn total(&self) -> u64 {
         self.scored() + self.infra + self.unscored + self.skipped + self.cancelled
@@ -139,6 +147,13 @@ pub struct Scores {
     /// The pass rate, or `None` if no row is scored. Its confidence interval does not assume that a row's repeats, or a
     /// task's samples, are independent.
     pub pass_rate: Option<PassRate>,
+    /// The pass rate if every `infra` and `unscored` result had failed. Without such results it equals the pass rate.
+    /// `None` if there are neither such results nor scored ones.
+    #[serde(default)]
+    pub pass_rate_low: Option<f64>,
+    /// The pass rate if every `infra` and `unscored` result had passed.
+    #[serde(default)]
+    pub pass_rate_high: Option<f64>,
     /// The pass@k estimate for each k. Empty without `repeat` or `samples`.
     pub pass_at_k: Vec<PassAtK>,
     /// Statistics for each numeric output value, by name. At most 256 values.
@@ -153,9 +168,23 @@ pub struct PassAtK {
     pub k: u32,
     /// The mean over the rows, from 0 to 1.
     pub rate: f64,
+    /// The estimate if every `infra` and `unscored` result had failed. It also covers the rows that reach k results
+    /// only with those. Coordinators before version 0.5.0 do not report it.
+    #[serde(default)]
+    pub rate_low: Option<f64>,
+    /// The estimate if every `infra` and `unscored` result had passed.
+    #[serde(default)]
+    pub rate_high: Option<f64>,
     /// How many rows the estimate covers. If the step uses `samples`, this counts tasks instead. Rows or tasks with
     /// fewer than k scored results are left out.
     pub rows: u64,
+}
+
+impl PassAtK {
+    /// The estimates that the `infra` and `unscored` results allow.
+    pub fn range(&self) -> Option<RateRange> {
+        Some(RateRange { low: self.rate_low?, high: self.rate_high? })
+    }
 }
 
 /// Statistics for one output value, over the scored results in which it is a number.

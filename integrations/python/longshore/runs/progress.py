@@ -51,6 +51,13 @@ class Progress:
     def scored(self) -> int:
         return self.verdicts.get("passed", 0) + self.verdicts.get("failed", 0)
 
+    @property
+    def possible_rate(self) -> tuple[float, float] | None:
+        """The lowest and the highest pass rate that the `infra` and `unscored` results allow, if there are any."""
+        missing = self.verdicts.get("infra", 0) + self.verdicts.get("unscored", 0)
+        passed, results = self.verdicts.get("passed", 0), self.scored + missing
+        return (passed / results, (passed + missing) / results) if missing else None
+
 
 class Display:
     """Keeps the state to show. This class shows nothing, and its subclasses draw the state."""
@@ -102,6 +109,8 @@ class Display:
         parts += [f"{count:,} {verdict}" for verdict in VERDICTS if (count := progress.verdicts.get(verdict))]
         if progress.scored:
             parts.append(f"pass rate {progress.verdicts.get('passed', 0) / progress.scored:.1%}")
+        if possible := progress.possible_rate:
+            parts.append(f"possible rate {possible[0]:.1%} to {possible[1]:.1%}")
         return ", ".join([*parts, self._state])
 
 

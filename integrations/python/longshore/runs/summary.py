@@ -1,6 +1,6 @@
 """The scores of a run, as the coordinator computes them."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Self
 
 
@@ -20,6 +20,14 @@ class Summary:
     """Empty without `repeat` or `samples`."""
     means: dict[str, float]
     """The mean of each numeric value."""
+    pass_rate_low: float | None = None
+    """The pass rate if every `infra` and `unscored` result had failed. `None` from a coordinator before 0.5.0."""
+    pass_rate_high: float | None = None
+    """The pass rate if every `infra` and `unscored` result had passed."""
+    pass_at_k_range: dict[int, tuple[float, float]] = field(default_factory=dict)
+    """The lowest and the highest pass@k that those results allow."""
+    restarted: int = 0
+    """How many results come from a second answer, because the files of the first were lost."""
 
     @classmethod
     def from_json(cls, summary: dict[str, Any]) -> Self:
@@ -32,4 +40,10 @@ class Summary:
             interval=(rate["low"], rate["high"]) if rate else None,
             pass_at_k={it["k"]: it["rate"] for it in scores["pass_at_k"]},
             means={name: it["mean"] for name, it in scores["means"].items()},
+            pass_rate_low=scores.get("pass_rate_low"),
+            pass_rate_high=scores.get("pass_rate_high"),
+            pass_at_k_range={
+                it["k"]: (it["rate_low"], it["rate_high"]) for it in scores["pass_at_k"] if "rate_low" in it
+            },
+            restarted=summary.get("restarted", 0),
         )

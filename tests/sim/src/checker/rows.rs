@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use longshore_core::journal::{Entry, Verdict};
+use longshore_core::journal::{Entry, OpenedRow, Verdict};
 use longshore_core::view::{RowView, StepView};
 use longshore_pipeline::RowId;
 use longshore_protocol::Outcome;
@@ -27,10 +27,14 @@ impl Checker<'_> {
     fn check_openings(&self, rows: &RowsPlan) {
         let mut opened = BTreeSet::new();
         let mut open = BTreeSet::new();
+        let mut retries_parent = false;
         let all: BTreeMap<_, _> = self.tables.journal.iter().chain(&self.tables.archived).collect();
         for (seq, row) in all {
             match &row.entry {
-                Entry::RetryAsked { .. } => opened.clear(),
+                Entry::RetryAsked { steps, .. } => {
+                    opened.clear();
+                    retries_parent = steps.len() > rows.members().len();
+                }
                 Entry::RowOpened { opened: row, .. } => {
                     open.insert(row.steps[0].execution);
                     let verdicts = row.steps.iter().map(|step| step.earlier.map(|earlier| earlier.counted.verdict));
@@ -41,11 +45,15 @@ impl Checker<'_> {
                     {
                         self.violated(format!("#{seq} {:?} opens again (P32)", row.id()));
                     }
+                    if !retries_parent && replaces_unscored_answer(row) {
+                        self.violated(format!("#{seq} {:?} gets a new answer without a restart (P32)", row.id()));
+                    }
                     if open.len() as u64 > rows.parallel || self.tables.journal.contains_key(seq) {
                         self.violated(format!("#{seq} exceeds `parallel`, or has stayed in the journal (P32)"));
                     }
                     self.world.count(match (row.restarts, row.steps[0].earlier) {
                         (1.., _) => "row restarted",
+                        (0, Some(_)) if row.kept.is_some() => "answer kept",
                         (0, Some(_)) => "row retried",
                         (0, None) => "row opened",
                     });
@@ -101,4 +109,12 @@ impl Checker<'_> {
             _ => false,
         }
     }
+}
+
+/// Whether a retried row drops an answer that had passed, although only its check had no score.
+fn replaces_unscored_answer(row: &OpenedRow) -> bool {
+    let earlier: Vec<_> = row.steps.iter().filter_map(|step| Some(step.earlier?.counted.verdict)).collect();
+    matches!(earlier[..], [Verdict::Passed, Verdict::Infra | Verdict::Unscored])
+        && row.kept.is_none()
+        && row.restarts == 0
 }

@@ -198,6 +198,8 @@ impl Tables {
         self.chunks.retain(|log, _| self.logs.contains_key(log));
         self.cache.retain(|_, record| record.log.run != run);
         self.pins.remove(&run);
+        let own = run.0.simple().to_string();
+        self.documents.retain(|(kind, id), _| *kind != Kind::ImagePin || !id.starts_with(&own));
     }
 
     pub fn is_log_open(&self, claim: &AttemptId) -> bool {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use longshore_core::journal::{Entry, Millis, RowsAnswer, RowsQuestion, StoredRow};
+use longshore_core::journal::{Entry, Millis, RetriedRow, RowsAnswer, RowsQuestion, StoredRow};
 use longshore_core::view::RowView;
 use longshore_pipeline::{RowData, RowId, RowSource};
 use longshore_protocol::{BlobHash, ExecutionId, RunId, StepName};
@@ -14,6 +14,8 @@ pub(crate) struct RowStore {
     /// If set, the core's next request for rows gets this response instead of the real one.
     pub(crate) fault: Option<RowsAnswer>,
     pub(crate) results: BTreeMap<(RunId, StepName, RowId), RowView>,
+    /// The entries of each closed row, by the execution of its first step.
+    pub(crate) archive: BTreeMap<ExecutionId, Vec<(Millis, Entry)>>,
     counts: BTreeMap<BlobHash, u64>,
 }
 
@@ -57,39 +59,48 @@ impl RowStore {
                         && view.verdict.is_some_and(|it| verdicts.contains(&it))
                 });
                 let ids: BTreeSet<RowId> = covered.map(|((.., id), _)| *id).collect();
-                let earlier = |id| -> Vec<_> {
-                    members.iter().map(|step| self.results[&(run, step.clone(), id)].as_earlier().unwrap()).collect()
+                let results = &self.results;
+                let retried = |id: RowId| {
+                    let views = || members.iter().map(move |step| &results[&(run, step.clone(), id)]);
+                    RetriedRow {
+                        row: self.row(id.number),
+                        repeat: id.repeat,
+                        earlier: views().map(|view| view.as_earlier().unwrap()).collect(),
+                        last_lines: views().map(|view| view.last_line.clone()).collect(),
+                        entries: self.archive[&views().next().unwrap().view.execution].clone(),
+                    }
                 };
-                let rows = ids.into_iter().take(*limit).map(|id| (self.row(id.number), id.repeat, earlier(id)));
-                RowsAnswer::Retried(rows.collect())
+                RowsAnswer::Retried(ids.into_iter().take(*limit).map(retried).collect())
             }
         }
     }
 }
 
-/// Removes the entries of closed rows, and the checkpoints that a newer one replaces.
-pub(super) fn shorten(journal: &mut Vec<(Entry, Millis)>) {
-    let mut gone = BTreeSet::<ExecutionId>::new();
+/// Moves the entries of closed rows to the archive, and removes the checkpoints that a newer one replaces.
+pub(super) fn shorten(journal: &mut Vec<(Entry, Millis)>, store: &mut RowStore) {
+    let mut row_of = BTreeMap::new();
+    let mut open = BTreeMap::<ExecutionId, Vec<usize>>::new();
     let mut newest = BTreeMap::new();
-    let closed: BTreeSet<_> = journal
-        .iter()
-        .filter_map(|(entry, _)| if let Entry::RowClosed { row, .. } = entry { Some(*row) } else { None })
-        .collect();
     let mut keeps = vec![true; journal.len()];
     for (at, (entry, _)) in journal.iter().enumerate() {
         match entry {
-            Entry::RowOpened { opened, .. } if closed.contains(&opened.steps[0].execution) => {
-                gone.extend(opened.steps.iter().map(|step| step.execution));
-                keeps[at] = false;
+            Entry::RowOpened { opened, .. } => {
+                row_of.extend(opened.steps.iter().map(|step| (step.execution, opened.steps[0].execution)));
+                open.insert(opened.steps[0].execution, vec![at]);
             }
-            Entry::RebuildStarted { execution, rebuild, .. } if gone.contains(execution) => drop(gone.insert(*rebuild)),
-            Entry::RowClosed { execution, .. } => {
+            Entry::RowClosed { execution, row, .. } => {
                 newest.insert(*execution, at).into_iter().for_each(|at| keeps[at] = false);
+                if let Some(own) = open.remove(row) {
+                    store.archive.insert(*row, own.iter().map(|at| (journal[*at].1, journal[*at].0.clone())).collect());
+                    own.into_iter().for_each(|at| keeps[at] = false);
+                }
             }
             Entry::Settled { execution, .. } => drop(newest.remove(execution)),
             _ => {}
         }
-        keeps[at] &= !entry.execution().is_some_and(|execution| gone.contains(&execution));
+        if let Some(own) = entry.execution().and_then(|execution| open.get_mut(row_of.get(&execution)?)) {
+            own.push(at);
+        }
     }
     let mut keeps = keeps.into_iter();
     journal.retain(|_| keeps.next().unwrap());

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::ops::Deref;
 
-use longshore_core::journal::{CacheKey, CacheRecord, Entry, Input, Millis, NotPassed, RetryCause, RunOutcome};
+use longshore_core::journal::{
+    CacheKey, CacheRecord, Entry, ImageName, ImagePin, Input, Millis, NotPassed, RetryCause, RunOutcome,
+};
 use longshore_core::view::StepView;
 use longshore_core::{Core, CoreConfig, Decision};
 use longshore_pipeline::{Pipeline, PlannedStep};
@@ -23,12 +25,14 @@ pub(crate) const EPOCH: Epoch = Epoch(7);
 /// `workers.rs`. This type derefs to [`Core`], so tests can query the core directly.
 pub(crate) struct TestCore {
     core: Core,
+    config: CoreConfig,
     pub(crate) now: Millis,
     pub(crate) journal: Vec<(Entry, Millis)>,
     pub(super) senders: BTreeMap<&'static str, Sender>,
     checks_replay: bool,
     /// What the store would hold.
     pub(crate) records: BTreeMap<CacheKey, CacheRecord>,
+    pub(crate) image_pins: BTreeMap<(RunId, ImageName), ImagePin>,
     pub(crate) rows: RowStore,
 }
 
@@ -45,6 +49,12 @@ impl TestCore {
         Self::with_journal(Vec::new(), true)
     }
 
+    pub(crate) fn with_config(config: CoreConfig) -> Self {
+        let mut core = Self { config, ..Self::new() };
+        core.restart();
+        core
+    }
+
     /// For tests with ten thousand steps, where a replay after every input would take minutes.
     pub(crate) fn without_replay() -> Self {
         Self::with_journal(Vec::new(), false)
@@ -59,18 +69,20 @@ impl TestCore {
         let core = Core::new(CoreConfig::default());
         let mut core = Self {
             core,
+            config: CoreConfig::default(),
             now: 1_000,
             journal,
             senders: BTreeMap::new(),
             checks_replay,
             records: BTreeMap::new(),
+            image_pins: BTreeMap::new(),
             rows: RowStore::default(),
         };
         core.restart();
         core
     }
 
-    /// Sends the core an input. Like the real driver, also answers the core's requests for cache records and rows.
+    /// Sends the core an input. Like the real driver, also answers its requests for cache records, pins and rows.
     pub(crate) fn input(&mut self, input: &Input) -> Decision {
         let mut decision = self.core.apply(input, self.now);
         self.journal.extend(decision.entries.iter().map(|entry| (entry.clone(), self.now)));
@@ -81,9 +93,16 @@ impl TestCore {
         for (key, change) in decision.cache.clone() {
             self.records.extend(change.apply(self.records.get(&key).cloned()).map(|record| (key, record)));
         }
-        let wanted = self.core.cache_lookups().next().cloned();
-        if let Some(key) = wanted {
-            let more = self.input(&Input::LookedUp { record: self.records.get(&key).cloned().map(Box::new), key });
+        for (key, change) in decision.image_pins.clone() {
+            let pin = change.apply(self.image_pins.remove(&key));
+            self.image_pins.extend(pin.map(|pin| (key, pin)));
+        }
+        let pin = self.core.pin_lookups().next().cloned();
+        let pin = pin.map(|key| Input::PinLookedUp { pin: self.image_pins.get(&key).cloned(), key });
+        let record = self.core.cache_lookups().next().cloned();
+        let record = record.map(|key| Input::LookedUp { record: self.records.get(&key).cloned().map(Box::new), key });
+        if let Some(answer) = pin.or(record) {
+            let more = self.input(&answer);
             decision.entries.extend(more.entries);
             decision.effects.extend(more.effects);
             decision.comparisons.extend(more.comparisons);
@@ -105,14 +124,14 @@ impl TestCore {
         for entry in &decision.entries {
             if let Entry::RowClosed { run, .. } = entry {
                 self.core.forget_closed_rows(*run);
-                shorten(&mut self.journal);
+                shorten(&mut self.journal, &mut self.rows);
             }
         }
     }
 
     /// Another core with the same journal.
     pub(crate) fn replayed(&self) -> Core {
-        let mut core = Core::new(CoreConfig::default());
+        let mut core = Core::new(self.config.clone());
         for (entry, at) in &self.journal {
             core.replay(entry, *at).unwrap();
         }

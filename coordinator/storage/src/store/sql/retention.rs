@@ -12,13 +12,15 @@ const PAGE_ROWS: u32 = 10_000;
 
 /// The statements that delete one page from each table in which a run can have millions of rows. Cache records are
 /// deleted first, because a record must not outlive its log.
-const DELETE_PAGE: [&str; 4] = [
+const DELETE_PAGE: [&str; 5] = [
     "DELETE FROM cache WHERE key IN (SELECT key FROM cache WHERE run = $1 LIMIT $2)",
     "DELETE FROM log_rows WHERE change IN (SELECT change FROM log_rows WHERE run = $1 LIMIT $2)",
     "DELETE FROM results WHERE (run, step, number, repeat) IN \
      (SELECT run, step, number, repeat FROM results WHERE run = $1 LIMIT $2)",
     "DELETE FROM logs WHERE (execution, attempt) IN (SELECT execution, attempt FROM logs l WHERE run = $1 \
      AND NOT EXISTS (SELECT 1 FROM log_chunks c WHERE c.execution = l.execution) LIMIT $2)",
+    "DELETE FROM documents WHERE (kind, id) IN (SELECT kind, id FROM documents WHERE kind = 'image_pin' \
+     AND id > REPLACE($1, '-', '') AND id < REPLACE($1, '-', '') || '~' LIMIT $2)",
 ];
 const DELETE_REST: [&str; 7] = [
     "DELETE FROM log_chunks WHERE execution IN (SELECT execution FROM logs WHERE run = $1)",
