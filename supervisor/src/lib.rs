@@ -5,6 +5,7 @@
 //! - [`injection`]: which files may be injected into a container;
 //! - [`extraction`]: which files are a step's outputs, and their tar;
 //! - [`mask`]: how secrets are hidden in output;
+//! - [`mirror`]: how a sandbox's directory is kept equal to one on a user's machine;
 //! - [`network`]: how a container's connections reach its worker;
 //! - [`attributes`]: how both read extended attributes;
 //! - [`overlay`]: what a step did to its container's files, and what undoes that.
@@ -21,6 +22,7 @@ pub mod extraction;
 pub mod full_disk;
 pub mod injection;
 pub mod mask;
+pub mod mirror;
 pub mod network;
 pub mod overlay;
 pub mod wire;

@@ -19,7 +19,11 @@ impl Client {
     /// Sends a call. The supervisor's frames are read from the returned connection.
     pub async fn call(&self, sandbox: &str, call: &Call) -> Result<Box<dyn Socket>, ClientError> {
         let request = post(format!("{E2B_API_PATH}/sandboxes/{sandbox}/calls"), &json!(call));
-        if !matches!(call, Call::Port(_) | Call::File(_, FileAction::Unpack { .. } | FileAction::Write { .. })) {
+        let has_input = match call {
+            Call::File(_, FileAction::Mirror(request)) => request.input_bytes() > 0,
+            _ => matches!(call, Call::Port(_) | Call::File(_, FileAction::Unpack { .. } | FileAction::Write { .. })),
+        };
+        if !has_input {
             let frames = self.send(request).await?.body.map_err(io::Error::other);
             return Ok(Box::new(join(StreamReader::new(frames), sink())));
         }

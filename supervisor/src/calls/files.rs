@@ -46,6 +46,9 @@ pub enum FileAction {
         /// The size of the tar.
         bytes: u64,
     },
+    /// Scans, reads or changes the copy of a bind mount. Supervisors before 0.5.0 refuse this as
+    /// [invalid](super::Cause::Invalid).
+    Mirror(crate::mirror::Request),
     /// Makes or replaces a regular file, and makes the directories above it.
     Write {
         /// The file's extended attributes whose names begin with this prefix are replaced.

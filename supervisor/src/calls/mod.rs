@@ -12,6 +12,7 @@
 //!    |<- Entry*, Done ---------------------------|   List
 //!    |<- Entry, data*, Done ---------------------|   Read, Pack
 //!    |<- Done;  -- bytes without frames ->; Done |   Unpack
+//!    |<- Done;  -- bytes ->;  data*, Done -------|   Mirror
 //!    |<- Done;  -- data*, empty data ->;  Entry -|   Write, WriteFrom
 //!    |<- Done, then the inner call's reply ------|   Once
 //!    |<- Done, then bytes without frames both ways   Port

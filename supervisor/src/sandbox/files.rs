@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use longshore_supervisor::attributes;
 use longshore_supervisor::calls::{self, Cause, Failure, FileAction, Kind, Reply};
+use longshore_supervisor::mirror::{self, Origin, Tree};
 use rustix::fs::{XattrFlags, fremovexattr, fsetxattr};
 
 use super::defaults::View;
@@ -80,6 +81,7 @@ impl Request<'_> {
             FileAction::Read => call.read(path).map(|()| Reply::Done),
             FileAction::Pack { name } => call.pack(path, name).map(|()| Reply::Done),
             FileAction::Unpack { bytes } => call.unpack(path, *bytes).map(|()| Reply::Done),
+            FileAction::Mirror(request) => call.mirror(path, request).map(|()| Reply::Done),
             FileAction::Write { prefix, attributes } => call.write(path, prefix, attributes),
             FileAction::WriteFrom { offset } => call.write_from(path, *offset),
         }
@@ -167,6 +169,13 @@ impl FileCall {
         fs::read_dir(directory)?;
         self.reply(&Reply::Done)?;
         archives::unpack(directory, BufReader::with_capacity(PIECE_BYTES, (&mut self.socket).take(bytes)))
+    }
+
+    fn mirror(&mut self, path: &Path, request: &mirror::Request) -> io::Result<()> {
+        let tree = Tree::open(&fs::canonicalize(path)?, Origin::User, false)?;
+        self.reply(&Reply::Done)?;
+        let input = BufReader::with_capacity(PIECE_BYTES, self.socket.try_clone()?.take(request.input_bytes()));
+        request.serve(&tree, input, self.frames())
     }
 
     fn frames(&mut self) -> BufWriter<DataFrames<'_>> {

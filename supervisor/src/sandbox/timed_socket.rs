@@ -20,6 +20,10 @@ impl TimedSocket {
         Ok(Self { stream, deadline })
     }
 
+    pub(super) fn try_clone(&self) -> io::Result<Self> {
+        Ok(Self { stream: self.stream.try_clone()?, deadline: self.deadline })
+    }
+
     /// Leaves time to say that the deadline has passed.
     pub(super) fn renew(&mut self) {
         self.deadline = self.deadline.map(|deadline| deadline.max(Instant::now() + LAST_REPLY));
