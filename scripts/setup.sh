@@ -596,6 +596,7 @@ case ${1:-} in
         install_python_packages docker clients
         install_python_packages docker harnesses
         install_python_packages docker rex
+        install_python_packages docker autogen
         install_python_packages docker sdk
         download_sdk_tests
         ;;

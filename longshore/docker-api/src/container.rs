@@ -18,6 +18,7 @@ use crate::exec::Exec;
 use crate::fleet::Sandbox;
 use crate::health;
 use crate::log::Log;
+use crate::mounts::Mounts;
 use crate::networks::{self, Endpoint};
 use crate::ports::{self, Port};
 use crate::process::{Following, KILL, Output, Process, is_clients_fault, not_started};
@@ -34,6 +35,7 @@ pub(crate) struct Container {
     pub(crate) spec: Spec,
     pub(crate) endpoints: Vec<Endpoint>,
     pub(crate) sandbox: Sandbox,
+    pub(crate) mounts: Mounts,
     pub(crate) log: Log,
     pub(crate) state: watch::Sender<State>,
     pub(crate) execs: Mutex<BTreeMap<String, Arc<Exec>>>,
@@ -120,6 +122,7 @@ impl Container {
         let started = async {
             let occupied = networks::occupy(&self.endpoints)?;
             let sandbox = self.sandbox.wake().await?;
+            self.mount(&sandbox).await?;
             let mut listeners = ports::publish(&sandbox, &mut ports).await?;
             listeners.spawn(async move {
                 let _until_the_end = occupied;
@@ -194,7 +197,11 @@ impl Container {
                     let end = self.log.write(end, kind, &bytes).await?;
                     self.state.send_modify(|state| state.log_end = end);
                 }
-                Output::Ended(ended) => return following.process.sandbox.call(&Call::KillAll).await.map(|_| ended),
+                Output::Ended(ended) => {
+                    let sandbox = &following.process.sandbox;
+                    sandbox.call(&Call::KillAll).await?;
+                    return self.write_back(sandbox).await.map(|()| ended);
+                }
             }
         }
     }

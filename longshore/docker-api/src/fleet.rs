@@ -1,5 +1,6 @@
 //! Creates sandboxes, keeps them alive, and calls them. Requests outlast a restart of the coordinator.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -58,11 +59,13 @@ pub struct Config {
     pub ignored_capabilities: Vec<String>,
     /// Whether a container that asks for the network `host` gets its sandbox's network.
     pub ignores_host_network: bool,
+    /// The directories that containers may mount, besides the working directory and `TMPDIR`.
+    pub mountable: Vec<PathBuf>,
 }
 
 /// A fleet, as one user sees it.
 pub struct Fleet {
-    client: Client,
+    pub(crate) client: Client,
     pub(crate) config: Config,
     closed: CancellationToken,
     leases: TaskTracker,
@@ -107,7 +110,7 @@ impl Fleet {
     /// Makes sure that some host has an image, and describes the image.
     pub async fn pull(&self, image: &str) -> Result<ImageInspect> {
         let service = json!({ "image": image, "mem_limit": PROBE_BYTES, "network_mode": "none" });
-        let sandbox = self.create("", service).await?;
+        let sandbox = self.create("", service, None).await?;
         let described = sandbox.image().await;
         sandbox.remove().await;
         described.map(|(_, image)| image)
@@ -121,12 +124,13 @@ impl Fleet {
     }
 
     /// Creates a sandbox in which nothing runs yet. `service` is as in a compose file, but has no variables.
-    pub(crate) async fn create(&self, name: &str, mut service: Value) -> Result<Sandbox> {
+    pub(crate) async fn create(&self, name: &str, mut service: Value, project: Option<String>) -> Result<Sandbox> {
         service["entrypoint"] = json!([]);
         let grows = service["mem_limit"].is_null();
         let literal = serde_json::from_str(&service.to_string().replace('$', "$$")).map_err(Error::invalid)?;
         let extras = Extras {
             grows,
+            project,
             memory_bytes: grows.then_some(self.config.reserved_bytes),
             pool: self.config.pool.clone(),
             services: [("main".to_owned(), literal)].into(),

@@ -9,6 +9,7 @@
 //! | `table`, `images`, `networks` | find containers, images and networks by their names |
 //! | `spec` | turns a container's settings into a request for a sandbox, or refuses them |
 //! | `container`, `exec`, `health`, `log`, `ports` | keep what Docker knows about a container, and a sandbox does not |
+//! | `mounts` | serves volumes, and keeps bind mounts equal to their sources |
 //! | `process` | follows one process across restarts of the coordinator and the worker |
 //! | `fleet` | creates sandboxes, keeps them alive, and calls them |
 
@@ -20,6 +21,7 @@ mod fleet;
 mod health;
 mod images;
 mod log;
+mod mounts;
 mod networks;
 mod ports;
 mod process;

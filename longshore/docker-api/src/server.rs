@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use axum::Router;
 use axum::http::Request;
 use axum::response::Response;
+use futures_util::future::join_all;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -40,6 +41,7 @@ pub async fn serve<T>(fleet: Fleet, listener: UnixListener, until: impl Future<O
     };
     drop(listener);
     connections.shutdown().await;
+    join_all(table.all().iter().map(|container| container.unmount())).await;
     for container in table.all() {
         container.state.send_modify(|state| state.is_removed = true);
     }

@@ -31,8 +31,8 @@ const AS_IN_COMPOSE: [(&str, &str); 7] = [
 ];
 
 /// The keys that are served in another way.
-const SERVED: &str = "AutoRemove CapAdd ConsoleSize CpuPeriod CpuQuota ExtraHosts Init NanoCpus NetworkMode \
-    PortBindings PublishAllPorts Tmpfs Ulimits";
+const SERVED: &str = "AutoRemove Binds CapAdd ConsoleSize CpuPeriod CpuQuota ExtraHosts Init Mounts NanoCpus \
+    NetworkMode PortBindings PublishAllPorts Tmpfs Ulimits";
 
 /// The keys that would have no effect on an idle Linux host without swap.
 const WITHOUT_EFFECT: &str =
@@ -196,9 +196,6 @@ fn check(body: &Value) -> Result<()> {
             ("Isolation", Some("default"))
             | ("IpcMode", Some("private"))
             | ("LogConfig", None | Some("" | "json-file" | "local" | "none")) => {}
-            ("Binds" | "Mounts" | "VolumesFrom", _) => {
-                return refuse(key, ", because the container runs on another machine; copy the files with `docker cp`");
-            }
             ("Links", _) => return refuse(key, COMPOSE_HINT),
             _ if known.any(|name| name == key) => {}
             _ => return refuse(key, ""),

@@ -15,6 +15,7 @@ use crate::error::{Error, Result};
 use crate::fleet::Fleet;
 use crate::images::{Images, familiar};
 use crate::log::Log;
+use crate::mounts::{Mounts, Sources};
 use crate::networks::Networks;
 use crate::spec::Spec;
 
@@ -26,6 +27,7 @@ const EVENTS_MAX: usize = 4096;
 
 pub(crate) struct Table {
     pub(crate) fleet: Fleet,
+    sources: Arc<Sources>,
     containers: Mutex<BTreeMap<String, Arc<Container>>>,
     /// The id of the container that has each name.
     names: Mutex<BTreeMap<String, String>>,
@@ -41,6 +43,7 @@ pub(crate) struct Table {
 impl Table {
     pub(crate) fn new(fleet: Fleet) -> Self {
         Self {
+            sources: Sources::new(&fleet.config.mountable),
             fleet,
             containers: Mutex::default(),
             names: Mutex::default(),
@@ -68,8 +71,10 @@ impl Table {
         let reference = self.reference(&image_name);
         let mut service = spec.service(&name, platform, &endpoints);
         service["image"] = reference.as_str().into();
-        let sandbox = self.fleet.create(&name, service).await?;
+        let mounts = Mounts::open(&spec, &self.sources, &name)?;
+        let sandbox = mounts.create_sandbox(&self.fleet, &name, service).await?;
         let (program, image) = sandbox.image().await?;
+        mounts.attach(&sandbox, &image).await?;
         spec.complete(&program, &image)?;
         let image_id = image.id.clone().unwrap_or_default();
         self.images.lock().remember(&image_name, reference, image);
@@ -81,6 +86,7 @@ impl Table {
             spec,
             endpoints,
             sandbox,
+            mounts,
             log: Log::new()?,
             state: watch::Sender::default(),
             execs: Mutex::default(),
@@ -110,6 +116,7 @@ impl Table {
     }
 
     pub(crate) async fn remove(&self, container: &Container) {
+        container.unmount().await;
         let was_listed = self.containers.lock().remove(&container.id).is_some();
         if was_listed {
             let name = container.name.lock().clone();

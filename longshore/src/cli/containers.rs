@@ -20,6 +20,10 @@ pub(crate) struct DockerApiArgs {
     #[arg(long)]
     pub(crate) ignore_host_network: bool,
 
+    /// Let containers mount this directory, besides the working directory and TMPDIR (repeatable)
+    #[arg(long, value_name = "DIR")]
+    pub(crate) allow_mount: Vec<PathBuf>,
+
     /// What a container with a network can reach: none, internet, or these hosts
     #[arg(long, value_name = "HOST,...", value_delimiter = ',', default_value = "internet")]
     pub(crate) network: Vec<String>,

@@ -41,6 +41,7 @@ pub(super) async fn run(args: DockerApiArgs, output: Output) -> Result<u8, Failu
         reserved_bytes: args.reserve,
         ignored_capabilities: args.ignore_cap,
         ignores_host_network: args.ignore_host_network,
+        mountable: args.allow_mount,
     };
     let until = async {
         match args.command.split_first() {

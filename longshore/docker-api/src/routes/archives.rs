@@ -38,6 +38,7 @@ pub(super) async fn read(
 ) -> Result<Response> {
     let path = options.text("path");
     let sandbox = container.sandbox.wake().await?;
+    container.refresh_mounts(&sandbox).await?;
     let mut entry = stat(&sandbox, path).await.map_err(|error| explained(error, path, &name))?;
     if let Some(target) = entry.target.as_ref().filter(|_| path.ends_with('/') || path.ends_with("/.")) {
         entry = stat(&sandbox, target).await.map_err(|error| explained(error, path, &name))?;
@@ -69,7 +70,9 @@ pub(super) async fn write(
     let path = options.text("path");
     let call = on(path, FileAction::Unpack { bytes: tar.metadata()?.len() });
     let sandbox = container.sandbox.wake().await?;
-    patiently(|| upload(&sandbox, &call, &tar)).await.map_err(|error| explained(error, path, &name))
+    container.refresh_mounts(&sandbox).await?;
+    let uploaded = patiently(|| upload(&sandbox, &call, &tar)).await.map_err(|error| explained(error, path, &name));
+    uploaded.and(container.write_back(&sandbox).await)
 }
 
 async fn stat(sandbox: &Awake, path: &str) -> Result<Entry> {

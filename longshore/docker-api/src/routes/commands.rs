@@ -116,6 +116,7 @@ async fn follow(
     input: &mut Input,
     sink: &mut Sink,
 ) -> Result<Stage> {
+    container.refresh_mounts(&sandbox).await?;
     let mut following = match Following::start(sandbox, start.clone()).await {
         Err(Error::Inside(failure)) if is_clients_fault(&failure) => {
             let (why, code) = not_started(&failure, &start.argv[0]);
@@ -131,7 +132,10 @@ async fn follow(
         loop {
             match following.next().await? {
                 Output::Bytes(kind, bytes) => drop(sink.send(kind, &bytes).await),
-                Output::Ended(ended) => return Ok(Stage::Ended { pid: process.pid, code: ended.status.code().into() }),
+                Output::Ended(ended) => {
+                    container.write_back(&process.sandbox).await?;
+                    return Ok(Stage::Ended { pid: process.pid, code: ended.status.code().into() });
+                }
             }
         }
     };

@@ -33,7 +33,7 @@ pub(super) async fn inspect(Named(container): Named) -> Json<Value> {
         image: Some(container.image_id.clone()),
         platform: Some("linux".to_owned()),
         restart_count: Some(0),
-        mounts: Some(Vec::new()),
+        mounts: Some(container.mounts.described()),
         config: Some(ContainerConfig { tty: spec.config.tty.or(Some(false)), ..spec.config.clone() }),
         host_config: Some(HostConfig {
             log_config: Some(HostConfigLogConfig {
@@ -120,7 +120,7 @@ pub(super) fn summary(container: &Container) -> ContainerSummary {
         network_settings: Some(ContainerSummaryNetworkSettings {
             networks: network_settings(container, &state).networks,
         }),
-        mounts: Some(Vec::new()),
+        mounts: Some(container.mounts.described()),
         ..ContainerSummary::default()
     }
 }
