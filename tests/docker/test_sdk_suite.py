@@ -23,9 +23,6 @@ TRIES = 3
 # The tests use these parts of Alpine, whose programs are BusyBox's too.
 ALPINE = "mkdir -p /var/opt /mnt; echo postgres:x:70:70::/:/bin/sh >>/etc/passwd"
 
-# The reference has this among the differences from an Engine.
-DIFFERENT = {"api_container_test.py::PruneTest::test_prune_containers": "assert 0 > 0"}
-
 # The words that name a refused setting, or a refused route.
 REFUSAL = r"Longshore does not serve [^;\n]*|\S+ is not supported by Longshore"
 
@@ -59,17 +56,17 @@ def run_once(tests, host, folder):
 def run(tests, host, folder, is_final):
     results = run_once(tests, host, folder)
     for _ in range(TRIES - 1):
-        if again := [test for test, error in results.items() if error and not is_final(test, error)]:
+        if again := [test for test, error in results.items() if error and not is_final(error)]:
             results |= run_once(again, host, folder)
     return results
 
 
-def explanation(test, error):
-    """The listed name by which a test was refused, or "different" for a known difference."""
+def explanation(error):
+    """The listed name by which a test was refused, if any."""
     missing = REFERENCE.read_text().split("## What is missing")[1].split("\n## ")[0]
     refusals = "\n".join(re.findall(REFUSAL, error))
     names = [name for name in re.findall(r"[`*]([\w/ ]+)[`*][,| ]", missing) if re.search(rf"\b{name}\b", refusals)]
-    return "different" if DIFFERENT.get(test) == error else next(iter(names), None)
+    return next(iter(names), None)
 
 
 def test_what_passes_on_an_engine_passes_or_is_refused_by_name(fleet):
@@ -88,12 +85,10 @@ def test_what_passes_on_an_engine_passes_or_is_refused_by_name(fleet):
     fleet.worker(ADMIN, "--host-memory", "8GiB")
     by_result = defaultdict(list)
     for test, error in run(passed, fleet.serve("--reserve", "64MiB"), fleet.home, explanation).items():
-        by_result["passed" if error is None else explanation(test, error)].append((test, error))
-    wrong, ours, different = (by_result.pop(key, []) for key in (None, "passed", "different"))
+        by_result["passed" if error is None else explanation(error)].append((test, error))
+    wrong, ours = (by_result.pop(key, []) for key in (None, "passed"))
     print(*(f"on the Engine, {test}: {error[:200]}" for test, error in on_engine.items() if error), sep="\n")
     print(*(f"{name}: {', '.join(test for test, _ in tests)}" for name, tests in by_result.items()), sep="\n")
-    print("| tests | pass on the Engine | of those, pass here | are refused by name | differ |")
-    print(
-        f"| {len(on_engine)} | {len(passed)} | {len(ours)} | {sum(map(len, by_result.values()))} | {len(different)} |"
-    )
+    print("| tests | pass on the Engine | of those, pass here | are refused by name |")
+    print(f"| {len(on_engine)} | {len(passed)} | {len(ours)} | {sum(map(len, by_result.values()))} |")
     assert not wrong, "\n".join(f"{test}: {error}" for test, error in wrong)

@@ -46,6 +46,9 @@ pub enum FileAction {
         /// The size of the tar.
         bytes: u64,
     },
+    /// Adds up the disk space of all files that have changed since the sandbox started, whatever the path. The reply is
+    /// `Written`. New in 0.5.0.
+    Measure,
     /// Scans, reads or changes the copy of a bind mount. Supervisors before 0.5.0 refuse this as
     /// [invalid](super::Cause::Invalid).
     Mirror(crate::mirror::Request),

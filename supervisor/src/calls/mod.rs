@@ -197,6 +197,8 @@ pub enum Reply {
     Changes(Vec<Change>),
     /// Samples of resource usage, oldest first. The last sample is current.
     Usage(Vec<Sample>),
+    /// How many bytes the sandbox's changed files take on the disk.
+    Written(u64),
     /// A snapshot was taken. The worker sends this reply, with the size of the snapshot's own layer.
     Committed(u64),
     /// What the container's image runs. The worker sends this reply.

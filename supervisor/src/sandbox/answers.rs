@@ -169,7 +169,8 @@ impl Sandbox {
 
     fn file(&self, caller: &Caller, place: &Place, action: &FileAction, rights: Rights) -> Result<Next, Failure> {
         let view = self.defaults.view(place.user.as_deref())?;
-        let request = Request { socket: caller.socket.as_fd(), view, path: &place.path, action, rights };
+        let request =
+            Request { socket: caller.socket.as_fd(), view, path: &place.path, action, rights, began: self.began };
         // `docker cp` works while a container has no room for another process, so the supervisor then does the work.
         if sys::in_child(request.socket, || request.serve()).is_err() {
             request.serve_briefly();

@@ -7,7 +7,7 @@ use std::io::{self, BufReader, BufWriter, ErrorKind, Read as _, Seek as _, SeekF
 use std::os::fd::BorrowedFd;
 use std::os::unix::fs::{OpenOptionsExt as _, chown, fchown};
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use longshore_supervisor::attributes;
 use longshore_supervisor::calls::{self, Cause, Failure, FileAction, Kind, Reply};
@@ -18,8 +18,8 @@ use super::defaults::View;
 use super::timed_socket::TimedSocket;
 use super::{archives, entry};
 use crate::directory::Owner;
-use crate::sys;
 use crate::users::Names;
+use crate::{sys, watch};
 
 /// The chunk size for reading a file. It matches the socket's buffer.
 const PIECE_BYTES: usize = 256 * 1024;
@@ -33,6 +33,8 @@ pub(super) struct Request<'a> {
     pub(super) path: &'a str,
     pub(super) action: &'a FileAction,
     pub(super) rights: Rights,
+    /// When the sandbox started.
+    pub(super) began: SystemTime,
 }
 
 /// Whose rights a call has.
@@ -81,6 +83,7 @@ impl Request<'_> {
             FileAction::Read => call.read(path).map(|()| Reply::Done),
             FileAction::Pack { name } => call.pack(path, name).map(|()| Reply::Done),
             FileAction::Unpack { bytes } => call.unpack(path, *bytes).map(|()| Reply::Done),
+            FileAction::Measure => Ok(Reply::Written(watch::bytes_written_since(self.began))),
             FileAction::Mirror(request) => call.mirror(path, request).map(|()| Reply::Done),
             FileAction::Write { prefix, attributes } => call.write(path, prefix, attributes),
             FileAction::WriteFrom { offset } => call.write_from(path, *offset),

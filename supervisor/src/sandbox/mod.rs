@@ -82,6 +82,7 @@ pub(crate) struct Sandbox {
     /// The watchers that collect changes between calls.
     watchers: BTreeMap<u32, Watcher>,
     last_watcher: u32,
+    began: std::time::SystemTime,
     /// The reference count of this `Rc` tracks the number of directory watchers. Every watcher holds a clone, including
     /// the watchers that stream their changes to a caller.
     watching: Rc<()>,
@@ -114,6 +115,7 @@ impl Sandbox {
             processors: Processors::default(),
             watchers: BTreeMap::new(),
             last_watcher: 0,
+            began: std::time::SystemTime::now(),
             watching: Rc::default(),
             usage: Usage::new(groups, now_ms),
             idle_at_ms: None,

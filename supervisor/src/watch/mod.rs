@@ -9,6 +9,7 @@ mod written;
 use longshore_supervisor::wire::{Hit, StartCommand};
 
 use self::disk::Disk;
+pub(crate) use self::written::bytes_written_since;
 use crate::cgroup::{Counts, Groups};
 
 /// The time between two checks, unless a disk is about to be full. Each costs a `statfs`.

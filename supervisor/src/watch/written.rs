@@ -108,6 +108,13 @@ impl Measuring {
     }
 }
 
+/// Measures in one go, which blocks for as long as `find /` takes.
+pub(crate) fn bytes_written_since(moment: SystemTime) -> u64 {
+    let mut measuring = Measuring::since(moment, &[]);
+    while !measuring.advance() {}
+    measuring.written.bytes
+}
+
 /// Converts a field of `stat` to `u64`. The fields have different types on different architectures.
 fn whole(number: impl TryInto<u64>) -> u64 {
     number.try_into().unwrap_or(0)

@@ -62,6 +62,7 @@ pub const EXTRACT_SOCKET: &str = "out";
 
 /// A message from the worker to the supervisor.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "a message lives only until it is encoded")]
 pub enum ToSupervisor {
     /// The first frame of every connection.
     Hello(WorkerHello),

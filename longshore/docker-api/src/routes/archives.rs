@@ -113,7 +113,7 @@ fn decompressed(mut received: File) -> io::Result<File> {
 }
 
 /// Docker takes every path from the root.
-fn on(path: &str, action: FileAction) -> Call {
+pub(super) fn on(path: &str, action: FileAction) -> Call {
     Call::File(Place { user: Some("0".to_owned()), path: format!("/{path}") }, action)
 }
 

@@ -2,21 +2,28 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
 use bollard::models::ContainerSummary;
 use futures_util::future::join_all;
+use longshore_supervisor::calls::{FileAction, Reply};
 use regex_automata::meta::Regex;
 use regex_automata::util::syntax;
 use serde_json::{Value, json};
+use tokio::time::timeout;
 
+use super::archives::on;
 use super::describe::{status, summary};
 use super::request::{Options, Shared};
 use crate::container::Container;
 use crate::error::{Error, Result};
 use crate::health;
 use crate::table::Table;
+
+/// A container whose memory the fleet has taken must start again to be measured. A prune must not wait for room.
+const MEASURE_MAX: Duration = Duration::from_secs(10);
 
 const FILTERS: [&str; 8] = ["ancestor", "exited", "health", "id", "label", "name", "network", "status"];
 
@@ -30,8 +37,18 @@ pub(super) async fn list(State(table): Shared, options: Options) -> Result<Json<
 pub(super) async fn prune(State(table): Shared, options: Options) -> Result<Json<Value>> {
     let mut stopped = select(&table, &options)?;
     stopped.retain(|container| container.program().is_err());
-    join_all(stopped.iter().map(|container| table.remove(container))).await;
-    Ok(Json(json!({ "ContainersDeleted": stopped.iter().map(|it| &it.id).collect::<Vec<_>>(), "SpaceReclaimed": 0 })))
+    let reclaimed: u64 = join_all(stopped.iter().map(|container| reclaim(&table, container))).await.into_iter().sum();
+    let deleted: Vec<_> = stopped.iter().map(|container| &container.id).collect();
+    Ok(Json(json!({ "ContainersDeleted": deleted, "SpaceReclaimed": reclaimed })))
+}
+
+/// Removes a container, and returns the size of its changed files. That is 0 if they cannot be measured in time,
+/// or the worker is older than 0.5.0.
+async fn reclaim(table: &Table, container: &Container) -> u64 {
+    let measure = async { container.sandbox.wake().await?.call(&on("", FileAction::Measure)).await };
+    let measured = timeout(MEASURE_MAX, measure).await;
+    table.remove(container).await;
+    if let Ok(Ok(Reply::Written(bytes))) = measured { bytes } else { 0 }
 }
 
 fn select(table: &Table, options: &Options) -> Result<Vec<Arc<Container>>> {
