@@ -124,7 +124,7 @@ impl Supervisor {
                 let mut unfit = self.clean_up(&clean, &mut contents).err();
                 unfit.iter_mut().for_each(shorten);
                 let root_changed = std::fs::metadata("/").ok().map(|root| FileTime::changed(&root));
-                let blocking_table = crate::users::blocking_table().map(str::to_owned);
+                let blocking_table = users::blocking_table().map(str::to_owned);
                 self.link.send(&FromSupervisor::Cleaned(Cleaned { unfit, contents, root_changed, blocking_table }));
             }
             ToSupervisor::End => self.end = Some(End::Requested),

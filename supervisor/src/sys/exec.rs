@@ -16,6 +16,7 @@ use super::signal_filter::SignalFilter;
 
 /// A program, ready to be executed.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub(crate) struct ExecPlan {
     /// The paths to try, in order.
     pub(crate) programs: Vec<CString>,

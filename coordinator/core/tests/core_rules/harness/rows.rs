@@ -92,7 +92,9 @@ pub(super) fn shorten(journal: &mut Vec<(Entry, Millis)>, store: &mut RowStore) 
                 newest.insert(*execution, at).into_iter().for_each(|at| keeps[at] = false);
                 if let Some(own) = open.remove(row) {
                     store.archive.insert(*row, own.iter().map(|at| (journal[*at].1, journal[*at].0.clone())).collect());
-                    own.into_iter().for_each(|at| keeps[at] = false);
+                    for at in own {
+                        keeps[at] = false;
+                    }
                 }
             }
             Entry::Settled { execution, .. } => drop(newest.remove(execution)),
