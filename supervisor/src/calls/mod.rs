@@ -285,6 +285,7 @@ impl Failure {
             | ErrorKind::DirectoryNotEmpty
             | ErrorKind::InvalidFilename
             | ErrorKind::InvalidInput => Cause::Invalid,
+            _ if error.raw_os_error() == Some(libc::ELOOP) => Cause::Invalid,
             _ => Cause::Other,
         };
         cause.because(format!("{what}: {error}"))

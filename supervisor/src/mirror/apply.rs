@@ -109,6 +109,9 @@ impl Tree {
 
 impl Applier<'_> {
     fn remove(&mut self, step: &Step) -> Result<(), Problem> {
+        if step.path.is_root() && self.tree.origin == Origin::Container {
+            return Err(Problem::Other("a container cannot remove the source of its mount".to_owned()));
+        }
         let at = self.tree.locate(&step.path)?;
         self.check(&at, step)?;
         let Some(old) = step.expected else { return Ok(()) };

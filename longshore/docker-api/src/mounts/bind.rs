@@ -18,11 +18,15 @@ use super::sources::{Source, Sources};
 use crate::error::{Error, Result};
 use crate::fleet::{Awake, PAUSE};
 
-/// The supervisor cannot write through a read-only mount either, so such a volume is also mounted below this path.
-const WRITABLE_BELOW: &str = "/run/longshore/mounts";
+/// The supervisor cannot write through a read-only mount either, so such a volume is also mounted at this path, with a
+/// number. It has no parent directory that the container could rename.
+const WRITABLE_AT: &str = "/.longshore-mount";
 
 /// How often files that change while they are copied are tried. After that they wait for the next synchronisation.
 const ROUNDS: usize = 4;
+
+/// The failures of a whole synchronisation that a container can cause.
+const OF_CONTAINER: [Cause; 5] = [Cause::TooMany, Cause::NotFound, Cause::Invalid, Cause::Denied, Cause::Ended];
 
 pub(super) struct Bind {
     pub(super) target: PathBuf,
@@ -43,7 +47,7 @@ impl Bind {
         Self {
             target: target.clone(),
             is_read_only: *is_read_only,
-            writable_at: if *is_read_only { format!("{WRITABLE_BELOW}/{number}").into() } else { target.clone() },
+            writable_at: if *is_read_only { format!("{WRITABLE_AT}-{number}").into() } else { target.clone() },
             creates: matches!(kind, Kind::Bind { creates: true, .. }),
             label: format!("the mount of {} in container {container}", source.named.display()),
             source: Mutex::new(source),
@@ -65,6 +69,10 @@ impl Bind {
         let new = sources.open(&old.named, self.creates && !old.tree.is_file())?;
         if new.tree.is_file() != old.tree.is_file() {
             return Err(Error::invalid(format!("{} has changed between a file and a directory", old.named.display())));
+        }
+        // The container itself may have made the link, through another mount.
+        if new.real != old.real {
+            return Err(Error::invalid(format!("{} now leads to {}", old.named.display(), new.real.display())));
         }
         *self.source.lock() = new;
         Ok(())
@@ -109,7 +117,7 @@ impl Bind {
                 Ok(()) => {}
                 // The container has used up its processes. After a kill, they take a moment to end.
                 Err(error) if error.cause() == Some(Cause::TooMany) && left > 0 => sleep(PAUSE).await,
-                Err(error) if matches!(error.cause(), Some(Cause::TooMany | Cause::NotFound | Cause::Invalid)) => {
+                Err(error) if error.cause().is_some_and(|cause| OF_CONTAINER.contains(&cause)) => {
                     round.warn(format!("no files were copied: {error}"));
                     break;
                 }

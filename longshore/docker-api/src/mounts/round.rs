@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use longshore_supervisor::calls::Cause;
-use longshore_supervisor::mirror::{Action, Copied, Origin, Problem, RelativePath, Scan, Tree};
+use longshore_supervisor::mirror::{Action, Copied, Origin, Problem, RelativePath, Scan, Step, Tree};
 
 use super::conflicts::{self, Kept};
 use super::endpoint::Endpoint;
@@ -88,6 +88,31 @@ impl Round<'_> {
         for gone in steps.extract_if(.., |step| step.action == Action::Remove && step.expected.is_none()) {
             record(&gone.path, None, source, destination);
         }
+        if side == Side::Client {
+            return self.apply(side, &steps).await.map(drop);
+        }
+        // A rename is a copy and a removal. So the user's files are removed last, and only if no copy was refused.
+        let copied: BTreeSet<_> = steps.iter().filter(|it| it.action != Action::Remove).map(|it| &it.path).collect();
+        let replaced: BTreeSet<_> = steps
+            .iter()
+            .filter(|it| it.action == Action::Remove && copied.contains(&it.path))
+            .map(|it| it.path.clone())
+            .collect();
+        let (removals, copies): (Vec<_>, Vec<_>) = steps.into_iter().partition(|step| {
+            let makes_way = replaced.contains(&step.path) || step.path.ancestors().any(|it| replaced.contains(&it));
+            step.action == Action::Remove && !makes_way
+        });
+        if self.apply(side, &copies).await? {
+            self.apply(side, &removals).await?;
+        } else if !removals.is_empty() {
+            self.warn("the files that the container has removed are kept, because others were not copied".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Runs steps that bring the versions of `side` to the other side. Returns `false` if one of them was refused.
+    async fn apply(&mut self, side: Side, steps: &[Step]) -> Result<bool> {
+        let mut is_complete = true;
         for batch in steps.chunks(if side == Side::Client { STEPS_MAX } else { usize::MAX }) {
             let outcomes = match side {
                 Side::Client => self.container.apply(batch, &self.client(), u64::MAX).await?,
@@ -101,9 +126,10 @@ impl Round<'_> {
                     Err(problem) => problems.push((&step.path, problem)),
                 }
             }
+            is_complete &= problems.iter().all(|(_, problem)| *problem == Problem::Stale);
             problems.into_iter().try_for_each(|(path, problem)| self.note(path, problem))?;
         }
-        Ok(())
+        Ok(is_complete)
     }
 
     fn client(&self) -> Endpoint {

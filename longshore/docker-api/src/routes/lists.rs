@@ -37,18 +37,20 @@ pub(super) async fn list(State(table): Shared, options: Options) -> Result<Json<
 pub(super) async fn prune(State(table): Shared, options: Options) -> Result<Json<Value>> {
     let mut stopped = select(&table, &options)?;
     stopped.retain(|container| container.program().is_err());
-    let reclaimed: u64 = join_all(stopped.iter().map(|container| reclaim(&table, container))).await.into_iter().sum();
-    let deleted: Vec<_> = stopped.iter().map(|container| &container.id).collect();
-    Ok(Json(json!({ "ContainersDeleted": deleted, "SpaceReclaimed": reclaimed })))
+    let sizes = join_all(stopped.iter().map(|container| reclaim(&table, container))).await;
+    let deleted: Vec<_> = stopped.iter().zip(&sizes).filter(|(_, size)| size.is_some()).map(|(it, _)| &it.id).collect();
+    Ok(Json(json!({ "ContainersDeleted": deleted, "SpaceReclaimed": sizes.iter().flatten().sum::<u64>() })))
 }
 
-/// Removes a container, and returns the size of its changed files. That is 0 if they cannot be measured in time,
-/// or the worker is older than 0.5.0.
-async fn reclaim(table: &Table, container: &Container) -> u64 {
+/// Removes a container unless it has started meanwhile, and returns the size of its changed files. That is 0 if they
+/// cannot be measured in time, or the worker is older than 0.5.0.
+async fn reclaim(table: &Table, container: &Container) -> Option<u64> {
+    let _turn = container.turn.lock().await;
+    container.program().err()?;
     let measure = async { container.sandbox.wake().await?.call(&on("", FileAction::Measure)).await };
     let measured = timeout(MEASURE_MAX, measure).await;
     table.remove(container).await;
-    if let Ok(Ok(Reply::Written(bytes))) = measured { bytes } else { 0 }
+    Some(if let Ok(Ok(Reply::Written(bytes))) = measured { bytes } else { 0 })
 }
 
 fn select(table: &Table, options: &Options) -> Result<Vec<Arc<Container>>> {
