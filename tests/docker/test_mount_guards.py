@@ -111,8 +111,7 @@ def test_only_changes_come_back_and_no_setuid_bits_or_special_files(mounted):
     before = described(shared)
     box = mounted.start(f"{shared}:/w:ro")
     assert (
-        box.exec_run(["sh", "-ec", "cd /.longshore-mount-0; rm g; echo bad >f; chown 7 f; touch more"]).exit_code
-        == 0
+        box.exec_run(["sh", "-ec", "cd /.longshore-mount-0; rm g; echo bad >f; chown 7 f; touch more"]).exit_code == 0
     )
     assert box.exec_run(["sh", "-c", "cat /w/f /w/g; find /w -name more -o -user 7"]).output == b"new\nold"
     box.remove(force=True)

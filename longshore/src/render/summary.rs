@@ -122,7 +122,9 @@ fn scores_table(head: &str, lines: &[Line<'_>], means: &[&str], style: Style) ->
 
 /// Formats an estimate with the range that missing scores allow, as in `50.0% (25.0% to 75.0%)`.
 fn pass_at_k_cell(estimate: &PassAtK) -> String {
-    let range = rate_range(estimate.range()).map(|range| format!(" ({range})"));
+    // The estimate leaves out the rows with fewer than k scores, so it can differ even from a range of one value.
+    let range = estimate.range().filter(|it| it.is_open() || percent(it.low) != percent(estimate.rate));
+    let range = range.map(|range| format!(" ({} to {})", percent(range.low), percent(range.high)));
     percent(estimate.rate) + &range.unwrap_or_default()
 }
 

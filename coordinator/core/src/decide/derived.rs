@@ -453,7 +453,8 @@ impl Core {
 
 /// The steps that are ready to run as soon as the files of `step` are available.
 fn waiting_for_files(run: &Run, step: usize) -> impl Iterator<Item = usize> {
-    run.children_of(step).filter(|child| {
+    let of_rows = run.steps.of_rows.keys().copied().filter(move |it| run.control_parent(*it) == Some(step));
+    run.children_of(step).chain(of_rows).filter(|child| {
         let child = &run.steps[*child];
         child.blockers == 0 && matches!(child.stage, Stage::Waiting { .. })
     })

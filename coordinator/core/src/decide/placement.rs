@@ -60,6 +60,9 @@ impl Core {
     /// Chooses the lane (waiting line) in which a step waits to be dispatched. If no worker can run the step yet,
     /// returns `None` and starts whatever is needed first, such as a transfer or a rebuild.
     pub(super) fn lane(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) -> Option<Lane> {
+        if self.awaits_control_files(id, index, now, out) {
+            return None;
+        }
         let run = &self.state.runs[&id];
         match self.place(run, index) {
             Placement::Pool(_) => return Some(self.lane_anywhere(run, index)),

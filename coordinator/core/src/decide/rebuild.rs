@@ -46,13 +46,32 @@ impl Core {
             let details = format!("{name} {is}, so its files are not rebuilt: {lost}");
             return self.fail_undispatched(id, child, InfraCause::Lineage.with(details), now, out);
         }
-        let rebuilds = step.rebuilds.len() - step.rebuilds_forgiven;
-        if step.rebuild_failed || rebuilds >= self.config.rebuilds_max as usize {
-            return self.fail_undispatched(id, child, InfraCause::Lineage.into(), now, out);
+        if !self.start_rebuild(id, parent, now, out) {
+            self.fail_undispatched(id, child, InfraCause::Lineage.into(), now, out);
+        }
+    }
+
+    /// P37: rebuilds the files that a step's control needs, which are gone after a user's retry. Returns whether the
+    /// step must wait for that. Without those files, the step goes without a control.
+    pub(super) fn awaits_control_files(&mut self, id: RunId, step: usize, now: Millis, out: &mut Decision) -> bool {
+        let run = &self.state.runs[&id];
+        let Some(parent) = run.control_parent(step).filter(|it| run.available_files(*it).is_none()) else {
+            return false;
+        };
+        let may_rebuild = run.steps[parent].children > 0 && why_not_rebuilt(run, parent).is_none();
+        run.open_rebuild(parent).is_some() || (may_rebuild && self.start_rebuild(id, parent, now, out))
+    }
+
+    /// Starts a rebuild of a step's files, unless one has failed or there have been too many.
+    fn start_rebuild(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) -> bool {
+        let step = self.state.step(id, index);
+        if step.rebuild_failed || step.rebuilds.len() - step.rebuilds_forgiven >= self.config.rebuilds_max as usize {
+            return false;
         }
         let n = u32::try_from(step.rebuilds.len() + 1).expect("rebuilds have a limit of 32 bits");
         let rebuild = ExecutionId::of_rebuild(step.execution, n);
         self.append(Entry::RebuildStarted { run: id, execution: step.execution, rebuild }, now, out);
+        true
     }
 
     /// Called when a worker did not find the files that a child was to start from. The files may have been rebuilt

@@ -44,6 +44,11 @@ impl Run {
             && self.parent(step).is_some_and(is_of_row)
     }
 
+    /// The step outside the row whose files a step's control starts from.
+    pub(crate) fn control_parent(&self, step: usize) -> Option<usize> {
+        self.has_control(step).then(|| self.parent(self.rows.row_index(step))).flatten()
+    }
+
     /// The snapshot that a host needs for a step's control: the one that the row's first step started from.
     pub(crate) fn control_snapshot(&self, step: usize) -> Option<StartSnapshot<'_>> {
         self.has_control(step).then(|| self.start_snapshot(self.rows.row_index(step))).flatten()

@@ -169,6 +169,9 @@ impl Core {
                 WaitsFor::Image { reference }
             });
         }
+        if let Some(parent) = run.control_parent(index).filter(|parent| run.open_rebuild(*parent).is_some()) {
+            return Some(WaitsFor::Rebuild { of: run.planned(parent).name.clone() });
+        }
         if let Some(parent) = run.parent(index) {
             let of = run.planned(parent).name.clone();
             if run.open_rebuild(parent).is_some() {

@@ -1,6 +1,7 @@
 //! P37: what goes wrong after a row's code has run is the row's fault, and a control decides about a step that does not
 //! start.
 
+use longshore_core::journal::NotPassed;
 use longshore_protocol::Outcome;
 use longshore_protocol::event::{AttemptResult, Event, Finished};
 use longshore_protocol::features::RowFault;
@@ -53,6 +54,21 @@ fn p37_a_step_that_starts_in_its_second_attempt_is_scored_as_usual() {
     batch.finish(run, |_| Outcome::Passed);
     assert_eq!(batch.verdicts(run, "test"), "p");
     assert!(!batch.results(run, "test")[0].tried_again);
+}
+
+#[test]
+fn p37_a_retry_rebuilds_the_files_that_its_control_needs() {
+    let mut batch = Batch::new();
+    let run = batch.submit(PIPELINE);
+    batch.step(|_| Outcome::Passed);
+    batch.step(|_| Outcome::Passed);
+    fail_to_start(&mut batch, None);
+    batch.does(|core| core.retry(run, &[NotPassed::Infra]));
+    fail_to_start(&mut batch, Some(RowFault::Possible));
+    assert_eq!(batch.jobs[0].step.as_str(), "prepare");
+    batch.step(|_| Outcome::Passed);
+    assert!(fail_to_start(&mut batch, Some(RowFault::Certain)).control.is_some());
+    assert_eq!(batch.verdicts(run, "test"), "f");
 }
 
 #[test]
