@@ -225,6 +225,18 @@ fn format_13_has_its_exported_sources_and_its_part_without_tests() {
 }
 
 #[test]
+fn format_13_has_its_controls_and_its_retried_row() {
+    let sandbox = opened("format-13");
+    let text = |args: &[&str]| printed(&sandbox, args);
+    let listed = text(&["ls"]);
+    let line = listed.lines().find(|line| line.contains("format-13-rows")).unwrap();
+    let run = line.split_whitespace().next().unwrap();
+    assert!(text(&["replay", run]).contains("format-13-rows  same"));
+    assert!(text(&["why", run, "test#3"]).contains("with a control"));
+    assert!(text(&["results", run]).contains("50.0% to 75.0%"));
+}
+
+#[test]
 fn a_missing_damaged_or_outdated_index_is_made_again() {
     let sandbox = opened("format-5");
     let listed = printed(&sandbox, &["ls"]);
