@@ -338,8 +338,8 @@ impl Sandboxes {
 /// What the tries of one call share.
 struct Tries {
     give_up: Instant,
-    /// A call that is not idempotent, with its idempotency key. `None` also once the sandbox's supervisor has turned out
-    /// to be too old for that.
+    /// A call that is not idempotent, with its idempotency key. `None` also once the sandbox's supervisor has turned
+    /// out to be too old for that.
     keyed: Option<Call>,
 }
 

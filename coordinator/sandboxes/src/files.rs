@@ -180,7 +180,8 @@ impl Download {
                 skipped.update(&bytes.split_to(behind.min(bytes.len())));
                 if bytes.is_empty() {
                     continue;
-                } else if skipped.finalize() != self.delivered.finalize() {
+                }
+                if skipped.finalize() != self.delivered.finalize() {
                     break;
                 }
             }

@@ -132,8 +132,8 @@ impl Process {
 }
 
 /// Whether a program has not started because of the request, or of what has happened in the container. The supervisor's
-/// refusal shows that the fleet works, so only a call that has missed the supervisor, or whose result is no longer known,
-/// counts against the fleet.
+/// refusal shows that the fleet works, so only a call that has missed the supervisor, or whose result is no longer
+/// known, counts against the fleet.
 pub(crate) fn is_clients_fault(failure: &Failure) -> bool {
     !matches!(failure.cause, Cause::Gone | Cause::Paused | Cause::Other)
 }

@@ -97,6 +97,9 @@ impl Defaults {
             env.extend(start.env.clone());
             return Ok(StartCommand { argv: start.argv.clone(), env, workdir, user, ..base });
         }
+        if self.settings.like_docker {
+            check_accounts()?;
+        }
         let view = self.view(start.user.as_deref())?;
         let workdir = view.path(start.workdir.as_deref().unwrap_or_default());
         // Docker makes a missing directory again for the container's program, but not for a command.
@@ -124,6 +127,15 @@ impl Defaults {
         let workdir = Some(workdir.display().to_string());
         Ok(StartCommand { argv, env, workdir, user: Some(view.user), ..base })
     }
+}
+
+/// An Engine starts nothing in a container that has a directory or a loop of links in place of its accounts.
+fn check_accounts() -> Result<(), Failure> {
+    let is_broken = |path: &&str| {
+        fs::metadata(path).map_or_else(|error| error.raw_os_error() == Some(libc::ELOOP), |found| found.is_dir())
+    };
+    let broken = ["/etc/passwd", "/etc/group"].into_iter().find(is_broken);
+    broken.map_or(Ok(()), |path| Err(Cause::Invalid.because(format!("{path} cannot be read"))))
 }
 
 /// Fills in the files that the Docker Engine leaves empty if it has set up no network. Errors are ignored, because they

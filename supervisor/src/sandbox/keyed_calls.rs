@@ -56,7 +56,7 @@ impl KeyedCalls {
         self.running.iter().map(|it| (it.socket.as_fd(), PollFlags::IN))
     }
 
-    /// Collects replies. The oldest are dropped first, so that every new reply lasts until its callers have been served.
+    /// Collects replies. The oldest are dropped first, so that a new reply lasts until its callers are served.
     pub(super) fn advance(&mut self, ready: &Ready) {
         while (self.replies.len() > REPLIES_MAX || self.bytes > BYTES_MAX)
             && let Some((_, frames)) = self.replies.pop_front()

@@ -1,5 +1,5 @@
 //! A seccomp filter that hands to the supervisor every system call that may signal a container's program. All other
-//! signals go their usual way, at no cost.
+//! signals go their usual way.
 
 use std::io;
 use std::mem::offset_of;
