@@ -62,7 +62,7 @@ def merge(base: Any, overlay: Any, key: str = "") -> Any:
         items = [merge(None, item) for item in overlay]
         if not isinstance(base, list) or key in REPLACED_LISTS:
             return items
-        identity = _mount_target if key == "volumes" else str
+        identity = mount_target if key == "volumes" else str
         return list({identity(item): item for item in base + items}.values())
     return overlay
 
@@ -108,7 +108,7 @@ def _long_form(value: Any, key: str) -> Any:
     return value
 
 
-def _mount_target(mount: Any) -> str:
+def mount_target(mount: Any) -> str:
     if isinstance(mount, dict):
         return str(mount.get("target"))
     # A colon inside `${NAME:-default}` separates nothing.

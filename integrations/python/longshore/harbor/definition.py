@@ -33,9 +33,6 @@ class ComposeDefinition(BaseEnvironment):
         defaults |= {"command": ["sh", "-c", "sleep infinity"], "cpus": self._effective_cpus}
         if self._effective_memory_mb:
             defaults["mem_limit"] = f"{self._effective_memory_mb}m"
-        # As in Docker mode, the log directories are mounts, so an agent cannot remove what its reward is written into.
-        logs = [path for path in LOG_DIRECTORIES.values() if path in self._mount_targets()]
-        defaults["volumes"] = [f"./.longshore{path}:{path}" for path in logs]
         environment = {name: compose.escape(value) for name, value in self._startup_env().items()}
         layers = [
             {"services": {MAIN: defaults}},
@@ -47,6 +44,11 @@ class ComposeDefinition(BaseEnvironment):
         if self._effective_gpus and not compose.lookup(main, "deploy", "resources", "reservations", "devices"):
             main.setdefault("gpus", [{"count": self._effective_gpus}])
         variables = os.environ | self._startup_env() | self._harbor_variables(image if is_prebuilt else None)
+        # As in Docker mode, the log directories are mounts, so an agent cannot remove what its reward is written into.
+        mounts = main.get("volumes") or []
+        taken = {compose.expand(compose.mount_target(mount), variables).rstrip("/") for mount in mounts}
+        logs = [path for path in LOG_DIRECTORIES.values() if path in self._mount_targets() and path not in taken]
+        main["volumes"] = [*mounts, *(f"./.longshore{path}:{path}" for path in logs)]
         return Project.of(document, self.environment_dir, variables, MAIN)
 
     def _harbor_variables(self, prebuilt_image: str | None) -> dict[str, str]:
