@@ -77,7 +77,9 @@ def test_pkill_and_a_pidfd_spare_the_program_of_a_container_without_new_privileg
     box = DockerClient(fleet.serve()).containers.run(host_image("sandbox"), "sleep 600", **how)
     pid = box.exec_run("pgrep sleep").output
     by_pidfd = f"import os, signal; signal.pidfd_send_signal(os.pidfd_open({int(pid)}), 9)"
-    for command in [["pkill", "sleep"], ["pkill", "-9", "sleep"], ["python3", "-c", by_pidfd]]:
+    # The image has `pgrep`, which is `pkill` under that name.
+    pkill = ["bash", "-c", 'exec -a pkill pgrep "$@"', "-"]
+    for command in [[*pkill, "sleep"], [*pkill, "-9", "sleep"], ["python3", "-c", by_pidfd]]:
         assert box.exec_run(command) == (0, b"")
         assert box.exec_run("pgrep sleep").output == pid
 

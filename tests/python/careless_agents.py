@@ -23,6 +23,8 @@ ALWAYS = {
     "remove: tar": "rm $(command -v tar)",
     "remove: /dev/null": "rm /dev/null",
     "make a pipe: /dev/null": "rm /dev/null; mkfifo /dev/null",
+    "lock: /bin/sh": "chmod 0 /bin/sh",
+    "make a loop: /etc/group": "rm /etc/group; ln -s /etc/group /etc/group",
 }
 # runc waits for ever to read such a file, so an Engine gives no verdict to compare with.
 WITHOUT_VERDICT = [f"make a pipe: {path}" for path in ACCOUNTS]

@@ -41,7 +41,13 @@ def test_thirty_careless_agents_get_the_rewards_of_docker_mode(new_fleet, tmp_pa
         trials = harbor_trials(tmp_path, tmp_path / "tasks", "--quiet", environment=environment, **variables)
         return [score(trial) for trial in sorted(trials, key=lambda trial: trial["task_name"])]
 
-    compare([agent.name for agent in careless], scores("docker", **docker_mode(fleet)), scores(PROVIDER))
+    names = [agent.name for agent in careless]
+    dockers = scores("docker", **docker_mode(fleet))
+    # If runc finds just enough room to start the test, the test cannot fork, and Docker mode leaves the trial out.
+    expected = [
+        0 if name.startswith("processes") and it is None else it for name, it in zip(names, dockers, strict=True)
+    ]
+    compare(names, expected, scores(PROVIDER))
 
 
 def test_filtered_logs_and_artifacts_need_no_program_of_the_image(fleet, tmp_path):
@@ -57,7 +63,7 @@ touch /logs/verifier/{{kept.log,left}}; rm /usr/bin/{{tar,find,cat,stat,gzip}}""
     assert sorted(file.name for file in directory.glob("artifacts/out/**/*")) == ["c", "src"]
 
 
-@pytest.mark.parametrize("script", ["rm -rf /logs", "head -c 64M /dev/zero >/filler; sleep 600"], ids=["logs", "disk"])
+@pytest.mark.parametrize("script", ["rm -rf /logs", "seq 9000000 >/filler && sleep 600"], ids=["logs", "disk"])
 def test_an_agent_that_removes_its_logs_or_exceeds_the_disk_limit_counts_as_zero(new_fleet, tmp_path, script):
     fleet = new_fleet().start_worker("w", "--default-limits", "disk=16MiB")
     assert list(map(score, harbor_trials(tmp_path, fleet.write("task", task_of(Agent("", script)))))) == [0]
