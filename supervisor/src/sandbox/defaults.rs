@@ -97,10 +97,10 @@ impl Defaults {
             env.extend(start.env.clone());
             return Ok(StartCommand { argv: start.argv.clone(), env, workdir, user, ..base });
         }
-        if self.settings.like_docker {
-            check_accounts()?;
-        }
         let view = self.view(start.user.as_deref())?;
+        if self.settings.like_docker {
+            check_accounts(&view.user)?;
+        }
         let workdir = view.path(start.workdir.as_deref().unwrap_or_default());
         // Docker makes a missing directory again for the container's program, but not for a command.
         let must_exist = start.workdir.is_some() || (self.settings.like_docker && start.tag.is_none());
@@ -129,10 +129,12 @@ impl Defaults {
     }
 }
 
-/// An Engine starts nothing in a container that has a directory or a loop of links in place of its accounts.
-fn check_accounts() -> Result<(), Failure> {
-    let is_broken = |path: &&str| {
-        fs::metadata(path).map_or_else(|error| error.raw_os_error() == Some(libc::ELOOP), |found| found.is_dir())
+/// An Engine starts nothing in a container that has a directory in place of its accounts. A loop of links matters only
+/// if a user is named.
+fn check_accounts(user: &str) -> Result<(), Failure> {
+    let is_broken = |path: &&str| match fs::metadata(path) {
+        Ok(found) => found.is_dir(),
+        Err(error) => !user.is_empty() && error.raw_os_error() == Some(libc::ELOOP),
     };
     let broken = ["/etc/passwd", "/etc/group"].into_iter().find(is_broken);
     broken.map_or(Ok(()), |path| Err(Cause::Invalid.because(format!("{path} cannot be read"))))
