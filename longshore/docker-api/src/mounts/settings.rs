@@ -134,6 +134,7 @@ impl Mount {
             source: Some(source),
             destination: Some(self.target.display().to_string()),
             rw: Some(!self.is_read_only),
+            propagation: Some(if matches!(self.kind, Kind::Bind { .. }) { "rprivate" } else { "" }.to_owned()),
             ..MountPoint::default()
         })
     }
