@@ -178,9 +178,7 @@ mod tests {
         columns.add(&record);
         record.values.insert("late".to_owned(), json!("x"));
         columns.line(&record, &mut out);
-        assert!(
-            out.ends_with(",false,1,\"{\"\"values\"\":{\"\"late\"\":\"\"x\"\"},\"\"fields\"\":{}}\",false,false\r\n"),
-            "{out}"
-        );
+        let other = r#""{""values"":{""late"":""x""},""fields"":{}}""#;
+        assert!(out.ends_with(&format!(",false,1,{other},false,false,false\r\n")), "{out}");
     }
 }
