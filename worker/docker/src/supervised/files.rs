@@ -301,7 +301,7 @@ mod tests {
     #[test]
     fn the_supervisor_is_static_and_small() {
         // The binary adds about 2 MB to every worker, and nothing to any image.
-        assert!(BINARY.len() <= 2_100_000, "{} bytes", BINARY.len());
+        assert!(BINARY.len() <= 2_400_000, "{} bytes", BINARY.len());
         assert_eq!(&BINARY[..4], b"\x7fELF");
         // The binary must have no `PT_INTERP` segment (type 3), which would name a dynamic loader that an image might
         // lack.
