@@ -1,5 +1,6 @@
 """An answer that damages its own container is a wrong answer, whatever else happens to the fleet."""
 
+import itertools
 import json
 import os
 import random
@@ -98,10 +99,7 @@ def assert_only_right_answers_pass(user, rows):
     user.ok("replay")
 
 
-@pytest.mark.parametrize("count", [pytest.param(32, marks=pytest.mark.short), 400])
-def test_the_pass_rate_is_that_of_the_right_answers(user, count):
-    print(f"SEED={SEED}")
-    rows = answers(count, SEED)
+def assert_each_answer_is_drawn_once_and_scored(user, rows):
     with small_host(user) as host:
         start_worker(user, host)
         user.ok("submit", pipeline(user, rows))
@@ -109,6 +107,22 @@ def test_the_pass_rate_is_that_of_the_right_answers(user, count):
         [volume] = host.docker("volume", "ls", "--quiet", "--filter", "name=longshore-cache").split()
         log = host.docker("run", "--rm", "--network=none", f"--volume={volume}:/d", BUSYBOX, "cat", "/d/log")
         assert [rows[int(key) - 1]["what"] for key, draws in Counter(log.split()).items() if draws > 1] == []
+
+
+@pytest.mark.parametrize("count", [pytest.param(32, marks=pytest.mark.short), 400])
+def test_the_pass_rate_is_that_of_the_right_answers(user, count):
+    print(f"SEED={SEED}")
+    assert_each_answer_is_drawn_once_and_scored(user, answers(count, SEED))
+
+
+def test_two_answers_that_fill_the_disk_at_once_spare_their_neighbours(user):
+    """Answers that have hardly begun go on writing while the files of a stopped answer are being removed."""
+    rows = []
+    for pair in itertools.product(["disk", "inodes"], repeat=2):
+        for what, delay in zip(pair, ["", "sleep 2; "], strict=True):
+            rows.append({"result": "wrong", "what": what, "damage": delay + careless.EXHAUSTIONS[what]})
+        rows += [{"result": result, "what": "nothing", "damage": "sleep 1"} for result in ["right", "wrong"]]
+    assert_each_answer_is_drawn_once_and_scored(user, rows)
 
 
 def test_the_pass_rate_stays_while_workers_and_engines_are_killed(user):

@@ -6,7 +6,7 @@ const WHOLE_SHARE: u64 = 1_000_000;
 /// The thresholds for one kind of supply.
 #[derive(Clone, Copy)]
 pub(super) struct Kind {
-    /// The worker and the Engine need a reserve of 2 % of the disk, but no more than this.
+    /// The largest [reserve](Supply::reserve).
     reserve_max: u64,
     /// A command that has taken less than this is not stopped for a full disk.
     filler_min: u64,
@@ -54,8 +54,16 @@ impl Supply {
     /// The larger a command's share, the earlier it is stopped: between twice the reserve and the reserve itself. So
     /// the command that has taken most goes first, and its neighbours can use the space that this frees.
     pub(super) fn is_filled_by(&self, taken: u64) -> bool {
-        let reserve = (self.total / 50).min(self.kind.reserve_max);
+        let reserve = self.reserve();
         taken > self.kind.filler_min && self.left < reserve + reserve * self.share(taken) / WHOLE_SHARE
+    }
+
+    /// What must stay free for the worker, the Engine and other commands: 2 % of the disk, within limits.
+    ///
+    /// Removing a stopped command's files takes seconds, during which its neighbours go on writing. Nothing stops them
+    /// below `filler_min`, so the reserve holds that much, unless it is more than an eighth of the disk.
+    fn reserve(&self) -> u64 {
+        (self.total / 50).clamp(self.kind.filler_min.min(self.total / 8), self.kind.reserve_max)
     }
 
     /// Whether a command's files should be measured again, if it had taken `measured` and has now taken at most
@@ -84,6 +92,15 @@ mod tests {
         let low = disk(100 * GIB, 3 * GIB / 2);
         assert!(low.is_filled_by(90 * GIB) && !low.is_filled_by(8 * GIB));
         assert!(!disk(100 * GIB, 3 * GIB).is_filled_by(97 * GIB));
+    }
+
+    #[test]
+    fn a_small_disk_keeps_room_for_a_neighbour_that_is_too_small_to_be_stopped() {
+        let mut small = Supply::new(BYTES, 4 * GIB, 4 * GIB);
+        small.set_left(BYTES.filler_min + 1);
+        assert!(small.is_filled_by(3 * GIB));
+        small.set_left(2 * BYTES.filler_min);
+        assert!(!small.is_filled_by(3 * GIB));
     }
 
     #[test]
