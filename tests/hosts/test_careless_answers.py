@@ -90,7 +90,7 @@ def assert_only_right_answers_pass(user, rows):
     records = user.results("s")
     expected = ["passed" if row["result"] == "right" else "failed" for row in rows]
     differing = [
-        (record["row"], row["what"], record["verdict"], record["outcome"])
+        (record["key"], row["what"], record["verdict"], record["outcome"])
         for row, record, verdict in zip(rows, records, expected, strict=True)
         if record["verdict"] != verdict
     ]
