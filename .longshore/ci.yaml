@@ -27,15 +27,16 @@ steps:
     matrix:
       suite:
         test: {make: test}
-        web-short: {make: test-web ROWS=short}
-        hosts-short: {make: test-hosts ROWS=short}
-        runners-short: {make: test-runners ROWS=short}
-        fleet-short: {make: test-fleet ROWS=short}
-        scores-short: {make: test-scores ROWS=short}
-        docker-short: {make: test-docker ROWS=short}
-        forge-short: {make: test-forge ROWS=short}
-        security-short: {make: test-security ROWS=short}
-        init-short: {make: test-init ROWS=short}
+        web-short: {make: test-web TIER=short}
+        hosts-short: {make: test-hosts TIER=short}
+        runners-short: {make: test-runners TIER=short}
+        fleet-short: {make: test-fleet TIER=short}
+        scores-short: {make: test-scores TIER=short}
+        docker-short: {make: test-docker TIER=short}
+        forge-short: {make: test-forge TIER=short}
+        security-short: {make: test-security TIER=short}
+        init-short: {make: test-init TIER=short}
+        dashboards: {make: test-dashboards}
     image: docker:cli
     services:
       - name: docker

@@ -5,14 +5,9 @@
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
 . "$(dirname "$0")/lib/common.sh"
-# shellcheck source=scripts/lib/session.sh
-. "$(dirname "$0")/lib/session.sh"
-# shellcheck source=scripts/lib/pytest.sh
-. "$(dirname "$0")/lib/pytest.sh"
+cd "$root"
 
 [ "${LONGSHORE_BENCH_CALLER:-}" ] || die "run: make bench ROWS=actions"
-# Otherwise the Engines of bench.sh would be used.
-unset LONGSHORE_TEST_DOCKER_{1,2}
-start_services actions rabbitmq,docker-1 --host-network </dev/null >&2
-export PYTHONPATH=$PYTHONPATH:$root/tests/forge:$root/tests/runners
-"$cache/forge/bin/python" tests/bench/actions.py "$1"
+LONGSHORE_TEST_BINARY=$(test_binary)
+export LONGSHORE_TEST_BINARY LONGSHORE_TEST_HOST_NETWORK=1 PYTHONDONTWRITEBYTECODE=1
+exec "$cache/forge/bin/python" -m tests.bench.actions "$1"

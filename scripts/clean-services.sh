@@ -5,7 +5,7 @@ set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
 . "$(dirname "$0")/lib/common.sh"
 
-for dir in "$target"/test-services* "$target"/{demo,fleet}/services; do
+for dir in "$target"/{test,python}-services* "$target"/{demo,fleet}/services; do
     [ -d "$dir" ] || continue
     say "stopping the services in $dir"
     "$root/scripts/services.sh" down "$dir"

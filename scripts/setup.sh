@@ -19,8 +19,11 @@
 #   setup.sh sandboxes
 #                    what demo needs, what the image `base` is made of, and the Python packages of tests/sandboxes
 #   setup.sh harnesses
-#                    Inspect and Harbor with our providers, inspect-evals, Docker of Debian sid, E2B's code interpreter,
-#                    and E2B's SDK for JavaScript. Needs Node 20, and Python 3.12 or micromamba
+#                    Inspect and Harbor with our providers, inspect-evals, Docker of Debian sid, and E2B's SDK for
+#                    JavaScript. Needs Node 20, and Python 3.12 or micromamba
+#   setup.sh interpreter, setup.sh oldest-sdk
+#                    what sandboxes needs, and E2B's code interpreter or its oldest supported SDK
+#   setup.sh python  the Python that runs tests/run
 #   setup.sh forge   what demo needs, postgres, Chromium, Gitea, what GitHub has published, and the Python packages of
 #                    tests/forge. Needs gitea in the PATH, or micromamba
 #   setup.sh runners what forge needs, Gitea's runner, and the action of tests/runners. Needs Go 1.21 or newer
@@ -355,7 +358,7 @@ download_github() {
     mv "$dir.new" "$dir"
 }
 
-# tests/python/pictures.py checks each pictured page with it.
+# tests/harness/browser.py checks each pictured page with it.
 install_axe() (
     take_turn axe
     dir=$cache/axe
@@ -467,15 +470,11 @@ install_human_eval() (
     fi
 )
 
-# install_python_packages SUITE [VARIANT]
-install_python_packages() {
-    local venv=$cache/$1${2:+-$2} wanted=$root/tests/$1/requirements${2:+-$2}.txt
-    if cmp -s "$wanted" "$venv/wanted"; then return; fi
-    say "installing the packages of $wanted from PyPI into $venv"
-    "${python:-python3}" -m venv --clear "$venv"
-    "$venv/bin/pip" install --quiet --disable-pip-version-check --no-compile --requirement "$wanted"
-    cp "$wanted" "$venv/wanted"
-}
+# install_python_packages GROUP: a dependency group of tests/pyproject.toml.
+install_python_packages() (
+    take_turn "python-$1"
+    "${python:-python3}" -B "$root/tests/harness/environments.py" "$1"
+)
 
 # Keeps only the tests of that source package. Later versions of Docker's SDK leave them out.
 download_sdk_tests() {
@@ -487,15 +486,16 @@ download_sdk_tests() {
     mv "$dir/$name/tests" "$dir/tests"
 }
 
-# install_python_sources VARIANT: unpacks packages of tests/sandboxes that are only read, without their dependencies.
+# install_python_sources GROUP: unpacks packages that are only read, without their dependencies.
 install_python_sources() {
-    local dir=$cache/$1-sources wanted=$root/tests/sandboxes/requirements-$1.txt
-    if cmp -s "$wanted" "$dir/wanted"; then return; fi
-    say "unpacking the packages of $wanted from PyPI into $dir"
+    local dir=$cache/$1-sources wanted
+    wanted=$(python3 -B "$root/tests/harness/environments.py" --list "$1")
+    if [ "$(cat "$dir/wanted" 2>/dev/null)" = "$wanted" ]; then return; fi
+    say "unpacking $wanted from PyPI into $dir"
     rm -rf "$dir"
     "$cache/sandboxes-inspect/bin/pip" install --quiet --disable-pip-version-check --no-compile --no-deps \
-        --only-binary :all: --ignore-requires-python --target "$dir" --requirement "$wanted"
-    cp "$wanted" "$dir/wanted"
+        --only-binary :all: --ignore-requires-python --target "$dir" --requirement <(echo "$wanted")
+    echo "$wanted" >"$dir/wanted"
 }
 
 # install_integration PACKAGE VARIANT: installs integrations/PACKAGE into an environment of tests/sandboxes.
@@ -515,7 +515,7 @@ install_harbor() {
         say "installing Python 3.12 from conda-forge into $cache/python-3.12"
         micromamba create --quiet --yes --prefix "$cache/python-3.12" --channel conda-forge python=3.12
     fi
-    install_python_packages sandboxes harbor
+    install_python_packages sandboxes-harbor
 }
 
 install_javascript_sdk() {
@@ -561,19 +561,24 @@ case ${1:-} in
         if [ "$1" = forge ]; then download_github; fi
         if [[ $1 =~ ^(web|forge)$ ]]; then install_axe; fi
         if [ "$1" = security ]; then install_human_eval; fi
-        if [ "$1" = sandboxes ]; then install_python_packages sandboxes; install_python_packages sandboxes oldest; fi
+        if [ "$1" = sandboxes ]; then install_python_packages sandboxes; fi
         if [ "$1" = compose ]; then install_docker_plugins; fi
         if [ "$1" = packages ]; then install_cargo_deb; fi
         ;;
     harnesses)
         install_harbor
         install_javascript_sdk
-        install_python_packages sandboxes interpreter
-        install_python_packages sandboxes inspect
-        install_python_sources evals
+        install_python_packages sandboxes-inspect
+        install_python_sources inspect-evals
         install_integration inspect inspect
         install_integration python harbor
         install_docker_of_sid
+        ;;
+    interpreter) "$root/scripts/setup.sh" sandboxes; install_python_packages sandboxes-interpreter ;;
+    oldest-sdk) "$root/scripts/setup.sh" sandboxes; install_python_packages sandboxes-oldest ;;
+    python)
+        # shellcheck disable=SC2046
+        install_packages $(echo 'python_venv | python3-venv' | missing_packages)
         ;;
     cluster)
         install_kubernetes
@@ -593,11 +598,11 @@ case ${1:-} in
     github-runner) install_github_runner; install_docker_of_sid ;;
     docker-clients)
         install_docker_of_sid
-        install_python_packages docker clients
-        install_python_packages docker harnesses
-        install_python_packages docker rex
-        install_python_packages docker autogen
-        install_python_packages docker sdk
+        install_python_packages docker-clients
+        install_python_packages docker-harnesses
+        install_python_packages docker-rex
+        install_python_packages docker-autogen
+        install_python_packages docker-sdk
         download_sdk_tests
         ;;
     tls-clients)
@@ -618,7 +623,7 @@ case ${1:-} in
         "$cache/security/bin/python" -B "$root/tests/init/download.py" "$cache/init-projects" "$(debian_mirror)"
         ;;
     human-eval) install_human_eval all ;;
-    data-libraries) install_python_packages scores libraries ;;
+    data-libraries) install_python_packages scores-libraries ;;
     package) install_cargo_deb ;;
     lint)
         # shellcheck disable=SC2046
@@ -626,8 +631,8 @@ case ${1:-} in
         install_rust_components
         install_cargo_deny
         install_web_linters
-        install_python_packages sandboxes inspect
-        install_python_sources harbor
+        install_python_packages sandboxes-inspect
+        install_python_sources sandboxes-harbor
         ;;
     *) usage ;;
 esac

@@ -16,15 +16,16 @@ short() {
     cat <<'END'
 - lint             lint
 - test             test
-1 web-short        test-web ROWS=short
-1 hosts-short      test-hosts ROWS=short
-1 runners-short    test-runners ROWS=short
-2 fleet-short      test-fleet ROWS=short
-2 scores-short     test-scores ROWS=short
-2 docker-short     test-docker ROWS=short
-3 forge-short      test-forge ROWS=short
-3 security-short   test-security ROWS=short
-3 init-short       test-init ROWS=short
+1 web-short        test-web TIER=short
+1 hosts-short      test-hosts TIER=short
+1 runners-short    test-runners TIER=short
+2 fleet-short      test-fleet TIER=short
+2 scores-short     test-scores TIER=short
+2 docker-short     test-docker TIER=short
+3 forge-short      test-forge TIER=short
+3 security-short   test-security TIER=short
+3 init-short       test-init TIER=short
+4 dashboards       test-dashboards
 END
 }
 
@@ -44,6 +45,8 @@ all() {
 - docker      test-docker
 - dockerfiles test-dockerfiles
 - sandboxes   test-sandboxes
+- oldest-sdk  test-oldest-sdk
+- interpreter test-interpreter
 - harnesses   test-harnesses
 - dashboards  test-dashboards
 - released    test-released
@@ -71,8 +74,8 @@ run() {
     local suite=$1 began=$SECONDS result=passed
     shift
     say "make $*"
-    # Clear the calling make's flags, or its ROWS would apply to every suite.
-    env -u MAKEFLAGS -u ROWS -u SEED make --no-print-directory "$@" </dev/null 2>&1 | tee "$results/$suite.log" || result=FAILED
+    # Clear the calling make's flags, or its TIER would apply to every suite.
+    env -u MAKEFLAGS -u TIER -u ARGS -u SEED make --no-print-directory "$@" </dev/null 2>&1 | tee "$results/$suite.log" || result=FAILED
     echo "$result $((SECONDS - began))" >"$results/$suite"
 }
 
@@ -116,7 +119,7 @@ interrupt() {
 # reports the error.
 install_ahead() {
     local profile
-    for profile in test charts sandboxes web forge fleet scores hosts docker runners; do scripts/setup.sh "$profile"; done
+    for profile in test charts sandboxes web forge fleet scores hosts docker runners dashboards; do scripts/setup.sh "$profile"; done
 }
 
 # Repeats the failures at the end, because some CI systems keep only the end of a long log.
@@ -141,7 +144,7 @@ table() {
     echo "this call took $(((SECONDS + 30) / 60)) minutes; the logs are in $results"
 }
 
-[[ $* =~ ^(short|all( [a-z,]+)?)$ ]] || usage
+[[ $* =~ ^(short|all( [a-z,-]+)?)$ ]] || usage
 tier=$1 part=${2:-}
 suites=$("$tier" | awk '{ print $2 }' | xargs)
 for suite in ${part//,/ }; do

@@ -193,8 +193,8 @@ for release in "${releases[@]}"; do
     check "$release: its local runs open" with_new_state local_runs_open
     [ "$release" = 0.1.0 ] || check "$release: today's \`up\` has its runs and tokens" with_new_state up_is_upgraded
     [ "$release" = 0.1.0 ] || check "$release: snapshots move between its worker and today's" \
-        env "RELEASED_BINARY=$old" "$root/scripts/test-hosts.sh" -o python_files=mixed_releases.py
+        env "RELEASED_BINARY=$old" "$root/tests/run" hosts -m released
     [[ $release == 0.[12].0 ]] || check "$release: today's fleet continues with its repositories" \
-        env "RELEASED_BINARY=$old" "$root/scripts/test-forge.sh" -o python_files=upgrade.py
+        env "RELEASED_BINARY=$old" "$root/tests/run" forge -m released
 done
 summary

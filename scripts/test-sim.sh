@@ -1,13 +1,15 @@
 #!/usr/bin/env bash
 # Runs a hundred thousand random schedules of faults in the simulator, then breaks each rule on purpose.
 #
-#   test-sim.sh SEED      only that schedule, with every event
+#   test-sim.sh SEED      only that schedule, with every event; the variable SEED does the same
 #   test-sim.sh histories only the 10,000 histories of a repository
 #   test-sim.sh short     1,500 schedules, with the unoptimised build of `make test`
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
 . "$(dirname "$0")/lib/common.sh"
 cd "$root"
+
+[ $# -gt 0 ] || [ -z "${SEED:-}" ] || set -- "$SEED"
 
 if [ "${1:-}" = short ]; then
     # Build the simulator as `make test` does, with the features that its tests enable.

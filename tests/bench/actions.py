@@ -10,8 +10,8 @@ import sys
 import time
 from pathlib import Path
 
-from harness import host_image
-from workflows import CACHE, HOST, App, Files, RunnerFleet, action, add_address, job, start_gitea, workflow
+from tests.harness import CACHE, host_image
+from tests.runners.workflows import HOST, App, Files, RunnerFleet, action, add_address, job, start_gitea, workflow
 
 PACKAGES = CACHE / "bench-packages"
 folder = Path(sys.argv[1])

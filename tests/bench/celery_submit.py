@@ -59,7 +59,7 @@ def main():
     path = os.environ["BENCH_RESULTS"]
     database = sqlite3.connect(f"file:{path}?mode=rwc", uri=True, timeout=60)
     before = newest(database)
-    began = datetime.datetime.now(datetime.timezone.utc).replace(tzinfo=None)
+    began = datetime.datetime.now(datetime.UTC).replace(tzinfo=None)
     ids = list(published(kind, count))
     ended = finished(database, before, count)
     if kind == "step":

@@ -14,8 +14,8 @@ import sys
 import time
 from pathlib import Path
 
-from gitea import Gitea, Repository
-from relay import Relay
+from tests.forge.gitea import Gitea, Repository
+from tests.forge.relay import Relay
 
 FILES, CHANGED = 10_000, 5
 BLOBS = "**/blobs/??/*"

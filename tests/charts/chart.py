@@ -11,8 +11,9 @@ from pathlib import Path
 import pytest
 import yaml
 
+from tests.harness import ROOT
+
 HERE = Path(__file__).parent
-ROOT = HERE.parents[1]
 CHART = ROOT / "charts/longshore"
 VALUE_SETS = sorted(path.stem for path in (HERE / "values").glob("*.yaml"))
 RELEASE = "fleet"

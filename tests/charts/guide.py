@@ -4,7 +4,10 @@ import re
 import shlex
 
 import yaml
-from chart import ROOT, Rendering, render
+
+from tests.harness import ROOT
+
+from .chart import Rendering, render
 
 TEXT = (ROOT / "docs/guides/kubernetes.md").read_text()
 

@@ -6,38 +6,23 @@ address of its own, and /etc/hosts stands in for the Services.
 """
 
 import json
-import os
 import re
 import secrets
 import shutil
 import subprocess
-import time
 import uuid
 from pathlib import Path
 
 import requests
-from chart import Rendering, container_of, named, pod_of, selects, texts_of
 
-TIMEOUT_S = 60  # far longer than anything here takes
-AS_ROOT = [] if os.geteuid() == 0 else ["sudo"]
+from tests.harness import AS_ROOT, BINARY, TIMEOUT_S, as_root, services, until
 
-
-def until(condition):
-    """Polls until the condition holds. Use it when there is no event to wait for."""
-    deadline = time.monotonic() + TIMEOUT_S
-    while not (found := condition()):
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
-    return found
-
-
-def as_root(*command: str | Path, stdin: str = "") -> None:
-    subprocess.run([*AS_ROOT, *command], input=stdin, text=True, check=True)
+from .chart import Rendering, container_of, named, pod_of, selects, texts_of
 
 
 def make_image(root: Path) -> None:
     """The binary's libraries, and the link that Debian has. The binary itself is mounted."""
-    for library in re.findall(r"/\S+", subprocess.check_output(["ldd", os.environ["LONGSHORE_BINARY"]], text=True)):
+    for library in re.findall(r"/\S+", subprocess.check_output(["ldd", BINARY], text=True)):
         (root / library[1:]).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(library, root / library[1:])
     for directory in ["etc", "run", "var"]:
@@ -124,8 +109,8 @@ class Pod:
             return False
 
     def ready(self) -> "Pod":
-        until(lambda: self.probe("startup"))
-        until(lambda: self.probe("readiness"))
+        until("the pod has started", lambda: self.probe("startup"))
+        until("the pod is ready", lambda: self.probe("readiness"))
         assert self.probe("liveness")
         return self
 
@@ -169,7 +154,7 @@ class Pod:
                 "rootfsPropagation": "rslave",
                 # Put the pod under the Docker Engine's cgroup, so that services.sh ends the pod even if these tests are
                 # killed.
-                "cgroupsPath": f"/longshore-{os.environ['LONGSHORE_TEST_MARK']}-1/pod-{self.id}",
+                "cgroupsPath": f"/longshore-{services.mark()}-1/pod-{self.id}",
             },
         }
 
@@ -196,7 +181,7 @@ class Pod:
             {"type": "proc", "source": "proc", "destination": "/proc"},
             {"type": "sysfs", "source": "sysfs", "destination": "/sys", "options": ["ro"]},
             {"type": "tmpfs", "source": "tmpfs", "destination": "/dev", "options": ["mode=755"]},
-            bind(Path(os.environ["LONGSHORE_BINARY"]).resolve(), "/usr/local/bin/longshore", "ro"),
+            bind(Path(BINARY).resolve(), "/usr/local/bin/longshore", "ro"),
             bind(self.node.hosts, "/etc/hosts", "ro"),
         ]
         # Mount outer directories first, as container runtimes do.

@@ -4,7 +4,8 @@ import json
 from collections.abc import Iterator
 
 import yaml
-from chart import CHART
+
+from .chart import CHART
 
 HEAD = """\
 <!-- Generated from values.yaml by `RENEW=1 make test-charts`. -->

@@ -3,9 +3,10 @@
 import shutil
 
 import pytest
-import readme
 import yaml
-from chart import CHART, HERE, VALUE_SETS, assert_current, render, value_set
+
+from . import readme
+from .chart import CHART, HERE, VALUE_SETS, assert_current, render, value_set
 
 pytestmark = pytest.mark.short
 

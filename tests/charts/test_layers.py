@@ -7,9 +7,11 @@ import subprocess
 import pytest
 import requests
 import yaml
-from chart import ROOT, container_of, named, pod_of, render, value_set
-from conftest import Client
-from node import as_root
+
+from tests.harness import ROOT, as_root
+
+from .chart import container_of, named, pod_of, render, value_set
+from .client import Client
 
 MINIMAL = value_set("minimal")
 ROOTS = ["/var/lib/docker", "/var/lib/containerd"]
@@ -22,8 +24,8 @@ def containerd_store(tmp_path_factory):
     directory."""
     home = tmp_path_factory.mktemp("engine")
     path = subprocess.check_output([SCRIPTS / "newer-dockerd.sh"], text=True).strip() + ":" + os.environ["PATH"]
-    services = ["env", f"PATH={path}", "DOCKER_STORE=containerd", "LONGSHORE_TEST_DOCKER_2=", SCRIPTS / "services.sh"]
-    as_root(*services, "up", home, "--only", "docker-2", "--while", str(os.getpid()))
+    script = ["env", f"PATH={path}", "DOCKER_STORE=containerd", "LONGSHORE_TEST_DOCKER_2=", SCRIPTS / "services.sh"]
+    as_root(*script, "up", home, "--only", "docker-2", "--while", str(os.getpid()))
     try:
         [engine] = re.findall(r"DOCKER_2=unix://(.*)", (home / "env").read_text())
         env = os.environ | {"DOCKER_HOST": f"unix://{engine}"}
@@ -31,7 +33,7 @@ def containerd_store(tmp_path_factory):
         roots = {"dataRoot": str(home / "data/docker-2"), "containerdRoot": str(home / "data/containerd-2")}
         yield {"worker": {"docker": {"socket": engine} | roots}}
     finally:
-        as_root(*services, "down", home)
+        as_root(*script, "down", home)
 
 
 def reuses_a_container(node) -> bool:

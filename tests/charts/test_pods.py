@@ -1,21 +1,18 @@
 """The rendered pods, started as node.py describes."""
 
-import os
 import subprocess
 import sys
 
-import guide
 import pytest
 import requests
-from chart import HERE, ROOT, render, texts_of, value_set
-from conftest import TOKEN, Client, docker
-from node import AS_ROOT, until
+
+from tests.harness import AS_ROOT, docker, services, until
+
+from . import guide
+from .chart import HERE, render, texts_of, value_set
+from .client import TOKEN, Client
 
 MINIMAL = value_set("minimal")
-
-needs_own_engine = pytest.mark.skipif(
-    "LONGSHORE_TEST_DOCKER_1_PID" not in os.environ, reason="needs an Engine that the suite has started"
-)
 
 
 def start(node):
@@ -45,7 +42,7 @@ def test_a_step_hands_its_files_on(install, site, plain):
     # files.
     parent = {"user": "tester", "run": "umask 077; echo from the parent > /tmp/file"}
     assert "from the parent" in client.passes(parent, {"name": "child", "from": "step", "run": "cat /tmp/file"})
-    until(lambda: (client.objects("workers")[0]["disk_free_bytes"] is None) == plain)
+    until("the worker reports its disk", lambda: (client.objects("workers")[0]["disk_free_bytes"] is None) == plain)
     metrics = requests.get(worker.url("metrics") + "/metrics").text
     assert ('longshore_worker_disk_bytes{state="free"} 0\n' in metrics) == plain
     # Only a supervisor can run a child in its parent's container.
@@ -56,12 +53,12 @@ def test_a_replaced_worker_finishes_its_step_and_takes_no_other(install, site):
     node = install(MINIMAL, site)
     client, old = start(node)
     # A worker is ready when the broker has its hello, which the coordinator may not have read yet.
-    [before] = until(lambda: client.objects("workers"))
+    [before] = until("the worker is listed", lambda: client.objects("workers"))
     running = client.submit({"run": "echo started; until [ -e /tmp/go ]; do sleep 0.1; done"})
-    until(lambda: "started" in client.run("logs", running))
+    until("the step has started", lambda: "started" in client.run("logs", running))
 
     old.terminate()
-    until(lambda: client.objects("workers")[0]["slots_free"] == 0)
+    until("the slot is busy", lambda: client.objects("workers")[0]["slots_free"] == 0)
     waiting = client.submit({"run": "true"})
     names = docker("ps", "--format", "{{.Names}}", "--filter", f"name=longshore.{before['worker']}.").split()
     [container] = [name for name in names if ".net." not in name]
@@ -75,29 +72,26 @@ def test_a_replaced_worker_finishes_its_step_and_takes_no_other(install, site):
     assert [worker["worker"] for worker in client.objects("workers")] == [before["worker"]]
 
 
-@needs_own_engine
 def test_a_worker_finds_a_restarted_engine(install, site):
     client, worker = start(install(MINIMAL, site))
-    services = [ROOT / "scripts/services.sh"]
-    subprocess.run([*services, "kill", os.environ["LONGSHORE_TEST_DIR"], "docker-1"], check=True)
+    services.kill("docker-1")
     try:
-        until(lambda: not worker.probe("readiness"))
+        until("the worker is not ready", lambda: not worker.probe("readiness"))
         assert worker.probe("liveness")
     finally:
-        subprocess.run([*services, "start", os.environ["LONGSHORE_TEST_DIR"], "docker-1"], check=True)
+        services.restart("docker-1")
     worker.ready()
     client.passes({"run": "true"})
 
 
 @pytest.fixture
 def registry():
-    namespace = f"--net=/run/netns/longshore-{os.environ['LONGSHORE_TEST_MARK']}-1"
+    namespace = f"--net=/run/netns/longshore-{services.mark()}-1"
     command = [*AS_ROOT, "nsenter", namespace, sys.executable, HERE / "registry.py", 'ci:quote"and:colon']
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
         yield process.stdout.readline().strip()
 
 
-@needs_own_engine
 def test_a_worker_pulls_with_the_login_that_the_secret_has_now(install, site, registry):
     def values(password: str) -> dict:
         login = {"registry": registry, "username": "ci", "password": password}
@@ -107,7 +101,7 @@ def test_a_worker_pulls_with_the_login_that_the_secret_has_now(install, site, re
     client, worker = start(node)
     step = {"image": f"{registry}/private:latest", "run": "echo pulled"}
     refused = client.submit(step)
-    until(lambda: "unauthorized" in client.run("logs", refused))
+    until("the pull is refused", lambda: "unauthorized" in client.run("logs", refused))
     client.run("cancel", refused)
 
     secret = render(MINIMAL, site, values('quote"and:colon')).one("Secret", "-registry")
@@ -119,7 +113,7 @@ def test_a_worker_pulls_with_the_login_that_the_secret_has_now(install, site, re
 @pytest.mark.parametrize("storage", ["volume", "bucket"])
 def test_the_fleet_of_the_guide_survives_its_leader(database, bucket, install, site, storage, tmp_path):
     """Uses everything that the guide adds: two coordinators, a key for secrets, logins and an autoscaled pool."""
-    contents = {"amqp": os.environ["LONGSHORE_TEST_AMQP"], "token": TOKEN, "database": database}
+    contents = {"amqp": services.amqp(), "token": TOKEN, "database": database}
     contents |= {"secrets-key": "k" * 32, ".dockerconfigjson": '{"auths": {}}', "id": "tester", "key": "secret"}
     secrets = {name: {key: contents[key] for key in keys} for name, keys in guide.secret_keys().items()}
     # The registry and the bucket that the guide names do not exist.
@@ -142,7 +136,7 @@ def test_the_fleet_of_the_guide_survives_its_leader(database, bucket, install, s
 
     leader.terminate()
     assert leader.exit_code() == 0
-    until(lambda: requests.get(standby.url("http") + "/readyz").json()["leading"])
+    until("the standby leads", lambda: requests.get(standby.url("http") + "/readyz").json()["leading"])
     assert "a line" in client.run("logs", run)
     client.run("get", run, "step", "--dir", str(tmp_path / "got"))
     assert [path.read_text() for path in (tmp_path / "got").rglob("*") if path.is_file()] == ["a file\n"]

@@ -6,9 +6,12 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import requests
-from chart import value_set
-from conftest import BUSYBOX, Client, free_port
-from node import TIMEOUT_S, Pod, until
+
+from tests.harness import BUSYBOX, TIMEOUT_S, free_port, until
+
+from .chart import value_set
+from .client import Client
+from .node import Pod
 
 
 @contextmanager
@@ -68,31 +71,34 @@ def test_a_pool_scales_by_the_wait_of_its_steps_and_not_by_busy_workers(install,
     with prometheus(tmp_path, port, coordinator):
         client = Client(coordinator.ready())
         # A pool that never had a worker.
-        until(lambda: wait() == [0])
+        until("nothing waits", lambda: wait() == [0])
         long = client.submit({"run": "exec sleep 600"})
-        until(asks_for_more)
+        until("the scaler asks for more", asks_for_more)
         assert wait("other") == [0]
 
         worker = node.start_worker()
-        until(lambda: ask(url, 'longshore_pool_slots{pool="default",state="busy"}') == [1])
+        until("the slot is busy", lambda: ask(url, 'longshore_pool_slots{pool="default",state="busy"}') == [1])
         # At 0, KEDA would remove the worker under the running step.
-        until(lambda: wait() == [0.001])
+        until("the pool counts as in use", lambda: wait() == [0.001])
         assert wait("other") == [0]
 
         short = client.submit({"run": "true"})
-        until(asks_for_more)
+        until("the scaler asks for more", asks_for_more)
         client.run("cancel", long)
         client.run("watch", short)
-        until(lambda: wait() == [0])
+        until("nothing waits", lambda: wait() == [0])
 
         # A sandbox, such as that of an Actions job, holds no slot.
         box = client.run("sandbox", "create", BUSYBOX, "--network", "none").strip()
-        until(lambda: ask(url, 'longshore_pool_slots{pool="default",state="busy"}') == [0] and wait() == [0.001])
+        until(
+            "the idle pool counts as in use",
+            lambda: ask(url, 'longshore_pool_slots{pool="default",state="busy"}') == [0] and wait() == [0.001],
+        )
         client.run("sandbox", "rm", box)
-        until(lambda: wait() == [0])
+        until("nothing waits", lambda: wait() == [0])
 
         # Without a leader the waiting time is unknown. That must not look like an idle pool.
         for pod in [worker, coordinator]:
             pod.terminate()
             assert pod.exit_code() == 0
-        until(lambda: wait() == [])
+        until("the series is gone", lambda: wait() == [])

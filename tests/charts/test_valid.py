@@ -6,19 +6,21 @@ knows the rules in an API server's code or in an admission webhook.
 """
 
 import json
-import os
 import re
 import shutil
 import subprocess
 from functools import cache
 
-import guide
 import kubernetes_validate
 import pydantic
 import pytest
-from chart import CHART, VALUE_SETS, container_of, helm, merged, pod_of, render, rendered, selects, value_set
 from cloudcoil.models.keda.v1alpha1 import ScaledObject
 from cloudcoil.models.prometheus_operator.v1 import PodMonitor, PrometheusRule
+
+from tests.harness import BINARY
+
+from . import guide
+from .chart import CHART, VALUE_SETS, container_of, helm, merged, pod_of, render, rendered, selects, value_set
 
 pytestmark = pytest.mark.short
 
@@ -93,7 +95,7 @@ def test_the_binary_knows_every_flag_and_variable(rendering):
 
 @cache
 def words_in_help(command: str) -> set[str]:
-    text = subprocess.check_output([os.environ["LONGSHORE_BINARY"], command, "--help"], text=True)
+    text = subprocess.check_output([BINARY, command, "--help"], text=True)
     return set(re.findall(r"[\w-]+", text))
 
 

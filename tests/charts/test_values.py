@@ -6,7 +6,8 @@ import json
 
 import pytest
 import yaml
-from chart import CHART, Refused, container_of, named, pod_of, render, rendered, selects, texts_of, value_set
+
+from .chart import CHART, Refused, container_of, named, pod_of, render, rendered, selects, texts_of, value_set
 
 pytestmark = pytest.mark.short
 

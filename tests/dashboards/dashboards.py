@@ -3,8 +3,8 @@
 import json
 import re
 
-from generate import DASHBOARDS
-from prometheus import Prometheus
+from .generate import DASHBOARDS
+from .prometheus import Prometheus
 
 # Grafana's rate interval is four scrape intervals. RabbitMQ has the longest scrape interval here.
 RATE_INTERVAL = "12s"

@@ -4,15 +4,16 @@ import textwrap
 from pathlib import Path
 
 import numpy as np
-from dashboards import answer, legend
-from generate import COLUMNS
 from matplotlib.axes import Axes
 from matplotlib.backends.backend_agg import FigureCanvasAgg
 from matplotlib.figure import Figure
 from matplotlib.patches import Rectangle
 from matplotlib.ticker import MaxNLocator, MultipleLocator
 from PIL import Image
-from prometheus import Prometheus
+
+from .dashboards import answer, legend
+from .generate import COLUMNS
+from .prometheus import Prometheus
 
 # In pixels.
 WIDTH, CELL_HEIGHT, HEADER, GAP = 1440, 34, 64, 5

@@ -5,7 +5,7 @@ import json
 import threading
 from pathlib import Path
 
-from fleet import Fleet
+from .fleet import Fleet
 
 
 def writes(name: str, kilobytes: int) -> dict:
@@ -49,7 +49,7 @@ class Load:
     def submit_forever(self, pool: str) -> None:
         for steps in itertools.cycle(PIPELINES[pool]):
             file = pipeline_file(self.fleet.home / f"{pool}.json", pool, steps)
-            client = self.fleet.start(f"load-{pool}", "submit", "--watch", file)
+            client = self.fleet.spawn("submit", "--watch", file)
             while not self.stopped.wait(PAUSE_S) and client.poll() is None:
                 pass
             if self.stopped.is_set():

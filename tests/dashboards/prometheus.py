@@ -2,33 +2,42 @@
 
 import contextlib
 import json
-import os
+import subprocess
 import time
 from pathlib import Path
 
 import requests
-from processes import Processes, free_address
 
-TIMEOUT_S = 240  # twice the longest wait on an idle machine
+from tests.harness import ADMIN, TIMEOUT_S, services, until
+
+from .fleet import free_address
 
 
 class Prometheus:
-    def __init__(self, home: Path, processes: Processes, token: str) -> None:
+    def __init__(self, home: Path) -> None:
         self.address, self.targets = free_address(), home / "targets.json"
         self.http = requests.Session()
         self.http.trust_env = False
         self.scrape({})
-        fleet = {"job_name": "longshore", "scrape_interval": "1s", "authorization": {"credentials": token}}
+        fleet = {"job_name": "longshore", "scrape_interval": "1s", "authorization": {"credentials": ADMIN}}
         fleet["file_sd_configs"] = [{"files": [str(self.targets)]}]
         # Scrape RabbitMQ less often, because its metrics cost far more to produce than Longshore's.
         broker = {"job_name": "rabbitmq", "scrape_interval": "3s"}
         broker["static_configs"] = [
-            {"targets": [os.environ["LONGSHORE_TEST_RABBITMQ_METRICS"]], "labels": {"instance": "rabbitmq-1"}}
+            {
+                "targets": [services.variable("rabbitmq-metrics", "RABBITMQ_METRICS")],
+                "labels": {"instance": "rabbitmq-1"},
+            }
         ]
         config = home / "prometheus.yml"
         config.write_text(json.dumps({"scrape_configs": [fleet, broker]}))
         flags = [f"--config.file={config}", f"--storage.tsdb.path={home}/tsdb", f"--web.listen-address={self.address}"]
-        processes.start("prometheus", ["prometheus", *flags])
+        with (home / "prometheus.log").open("w") as log:
+            self.process = subprocess.Popen(["prometheus", *flags], stdout=log, stderr=log)
+
+    def close(self) -> None:
+        self.process.kill()
+        self.process.wait()
 
     def scrape(self, addresses: dict[str, str]) -> None:
         """Replaces the fleet's targets. A key becomes the label `instance`."""
@@ -52,10 +61,9 @@ class Prometheus:
 
     def until(self, query: str) -> list[dict]:
         """Waits until the query has a result."""
-        deadline = time.monotonic() + TIMEOUT_S
-        while time.monotonic() < deadline:
+
+        def result() -> list[dict] | None:
             with contextlib.suppress(requests.ConnectionError):
-                if found := self.at(query, time.time()):
-                    return found
-            time.sleep(0.25)
-        raise TimeoutError(f"never true: {query}")
+                return self.at(query, time.time())
+
+        return until(query, result)

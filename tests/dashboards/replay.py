@@ -6,9 +6,11 @@ import subprocess
 from pathlib import Path
 
 import yaml
-from processes import ROOT
-from prometheus import Prometheus
-from scenario import Episode
+
+from tests.harness import ROOT
+
+from .prometheus import Prometheus
+from .scenario import Episode
 
 RULES_FILE = ROOT / "charts/longshore/files/alerts.yaml"
 RULES = {rule["alert"]: rule for group in yaml.safe_load(RULES_FILE.read_text())["groups"] for rule in group["rules"]}

@@ -5,7 +5,6 @@ symptoms are old enough for that. The faults of the hosts come last and stay, so
 """
 
 import math
-import os
 import signal
 import time
 from collections.abc import Iterator
@@ -13,9 +12,12 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 
 import pika
-from fleet import Fleet, fill, rabbitmqctl, service
-from load import TEST, pipeline_file
-from prometheus import Prometheus
+
+from tests.harness import services
+
+from .fleet import Fleet, fill, rabbitmqctl
+from .load import TEST, pipeline_file
+from .prometheus import Prometheus
 
 COORDINATORS = ["coordinator-1", "coordinator-2"]
 WORKERS = ["build-1", "build-2", "test-1", "test-2", "release-1"]
@@ -104,16 +106,16 @@ class Scenario:
 
     def database_away(self) -> None:
         with self.episode("database away", stretch=30) as episode:
-            service("kill", "postgres")
+            services.kill("postgres")
             self.until_for(episode, 1, "longshore_leader", "== 0", count=len(COORDINATORS))
-        service("start", "postgres")
+        services.restart("postgres")
 
     def broker_away(self) -> None:
         with self.episode("broker away", stretch=30) as episode:
-            service("kill", "rabbitmq")
+            services.kill("rabbitmq")
             self.until_for(episode, 2, f'longshore_broker_connected{{instance="{episode.leader}"}}', "== 0")
             self.until_for(episode, 2, "longshore_worker_broker_connected", "== 0", count=len(self.fleet.workers))
-        service("start", "rabbitmq")
+        services.restart("rabbitmq")
 
     def faulty_hosts(self) -> None:
         workers = self.fleet.workers
@@ -178,5 +180,5 @@ class Scenario:
 
 
 def publish_garbage() -> None:
-    with pika.Connection(pika.URLParameters(os.environ["LONGSHORE_TEST_AMQP"])) as connection:
+    with pika.Connection(pika.URLParameters(services.amqp())) as connection:
         connection.channel().basic_publish("longshore.events", "0", b"not JSON")

@@ -5,8 +5,9 @@ import re
 import warnings
 
 import pytest
-from replay import RULES, RULES_FILE, assert_fires, promtool
-from scenario import SPOT_WORKERS, WORKERS
+
+from .replay import RULES, RULES_FILE, assert_fires, promtool
+from .scenario import SPOT_WORKERS, WORKERS
 
 LEADER = "whichever coordinator leads"
 

@@ -3,10 +3,12 @@
 import re
 
 import pytest
-from dashboards import panels, read
-from generate import DASHBOARDS, NAMES, dashboard
-from processes import ROOT
-from replay import RULES, RULES_FILE, promtool
+
+from tests.harness import ROOT
+
+from .dashboards import panels, read
+from .generate import DASHBOARDS, NAMES, dashboard
+from .replay import RULES, RULES_FILE, promtool
 
 RUNBOOK_LINES_MAX = 30  # one screen
 

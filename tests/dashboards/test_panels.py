@@ -6,9 +6,10 @@ import re
 from pathlib import Path
 
 import pytest
-from dashboards import answer, legend, panels, read
-from draw import draw
-from generate import NAMES
+
+from .dashboards import answer, legend, panels, read
+from .draw import draw
+from .generate import NAMES
 
 PICTURE_BYTES_MAX = 250_000
 

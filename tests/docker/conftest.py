@@ -1,11 +1,8 @@
-"""A user, images and registries. `scripts/test-docker.sh` sets the variables."""
-
-import os
+"""A user, images and registries."""
 
 import pytest
-from harness import ADMIN, Longshore, docker, host_image
 
-OTHER_ENGINE = os.environ["LONGSHORE_TEST_DOCKER_2"]
+from tests.harness import ADMIN, Longshore, docker, host_image
 
 
 class User(Longshore):

@@ -5,10 +5,11 @@ import tarfile
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from careless_agents import ANSWER, CHECK, LIMITS, PATIENCE_S, SCRATCH, SCRATCH_OPTIONS, agents, compare
 from docker import DockerClient
 from docker.errors import APIError
-from harness import ADMIN, BUSYBOX, ENGINE, TIMEOUT_S
+
+from tests.harness import ADMIN, BUSYBOX, TIMEOUT_S, services
+from tests.harness.careless_agents import ANSWER, CHECK, LIMITS, PATIENCE_S, SCRATCH, SCRATCH_OPTIONS, agents, compare
 
 
 def tar_of(name, text):
@@ -64,7 +65,7 @@ def test_thirty_careless_agents_get_the_verdicts_of_an_engine(fleet):
         with ThreadPoolExecutor(4) as pool:
             return list(pool.map(lambda agent: trial(host, agent), careless))
 
-    compare([agent.name for agent in careless], verdicts(ENGINE), verdicts(fleet.serve()))
+    compare([agent.name for agent in careless], verdicts(services.engine()), verdicts(fleet.serve()))
 
 
 @pytest.mark.short

@@ -1,14 +1,16 @@
 """Harnesses and compose projects must see behind `longshore docker` what they see on an Engine."""
 
-import os
 import subprocess
 from pathlib import Path
 
 import pytest
-from harness import ADMIN, BUSYBOX, ENGINE, TIMEOUT_S, docker, host_image, until
-from test_like_an_engine import compare_scripts
 
-PYTHON = Path(os.environ["HARNESSES"]).with_name("docker-sdk") / "bin/python"
+from tests.harness import ADMIN, BUSYBOX, TIMEOUT_S, docker, host_image, services, until
+from tests.harness.environments import environment
+
+from .test_like_an_engine import compare_scripts
+
+PYTHON = environment("docker-sdk") / "bin/python"
 
 
 @pytest.mark.parametrize("name", ["terminal_bench", "debug_gym", "swe_smith", "llm_sandbox", "openhands"])
@@ -20,7 +22,7 @@ def test_a_client_sees_the_same(fleet, name, tmp_path_factory):
         how = {"cwd": tmp_path_factory.mktemp(name), "env": fleet.env | {"DOCKER_HOST": host}, "timeout": TIMEOUT_S}
         return subprocess.check_output(command, text=True, **how)
 
-    expected = seen_on(ENGINE)
+    expected = seen_on(services.engine())
     print(expected)
     until("the Engine has removed the containers", lambda: not docker("ps", "--all", "--quiet"))
     fleet.worker(ADMIN, "--host-memory", "20GiB")

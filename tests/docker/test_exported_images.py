@@ -2,7 +2,6 @@
 
 import io
 import json
-import os
 import random
 import re
 import subprocess
@@ -10,8 +9,8 @@ import tarfile
 import uuid
 
 import pytest
-from harness import ADMIN, ENGINE, docker
-from make_image import shell
+
+from tests.harness import ADMIN, SEED, docker, services, shell
 
 MARK = re.compile(rb"mark-[0-9a-f]{16}")
 COMMIT = "git add --all; git -c user.name=t -c user.email=t@example.org commit --quiet --allow-empty --message change"
@@ -81,7 +80,9 @@ class Team:
         """The same for the image of a step with `snapshot: always`."""
         ended = self.run(cache, {"from": "build", "run": "true", "snapshot": "always"}, flags=flags)
         name = ended.steps["s"]["attempts"][-1]["snapshot"]
-        archive = subprocess.run(["docker", "--host", ENGINE, "save", name], check=True, capture_output=True).stdout
+        archive = subprocess.run(
+            ["docker", "--host", services.engine(), "save", name], check=True, capture_output=True
+        ).stdout
         return marks_in(archive), name
 
     def check(self, export, cache, flags=()):
@@ -93,12 +94,10 @@ class Team:
 
 @pytest.fixture
 def team(user, registry):
-    seed = int(os.environ.get("SEED") or random.randrange(1 << 32))
-    print(f"SEED={seed}")
     host = "127.0.0.1:" + registry()
     user.env["LONGSHORE_TOKEN"] = ADMIN
     user.coordinator().worker(ADMIN, "--network-allow", host)
-    return Team(user, host, random.Random(seed))
+    return Team(user, host, random.Random(SEED))
 
 
 @pytest.mark.parametrize("cache", [pytest.param({"key": "build"}, marks=pytest.mark.short), False])

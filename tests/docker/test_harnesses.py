@@ -1,16 +1,16 @@
 """swebench, mini-swe-agent and SWE-ReX, unchanged: on an Engine, and on two hosts whose coordinator is killed."""
 
 import json
-import os
 import subprocess
 from pathlib import Path
 
 import pytest
-from conftest import OTHER_ENGINE
-from harness import ADMIN, ENGINE, docker, host_image, until
+
+from tests.harness import ADMIN, docker, host_image, services, until
+from tests.harness.environments import environment
 
 COUNT = 32
-CLIENTS = Path(os.environ["HARNESSES"])
+CLIENTS = environment("docker-harnesses")
 IMAGE = "longshore-test/task:latest"
 QUIET = {"HF_HUB_OFFLINE": "1", "HF_HUB_DISABLE_TELEMETRY": "1", "LITELLM_LOCAL_MODEL_COST_MAP": "True"}
 
@@ -40,7 +40,7 @@ def task_image(tmp_path_factory):
     docker("rm", source)
     saved = tmp_path_factory.mktemp("image") / "task.tar"
     docker("save", "--output", saved, IMAGE)
-    docker("load", "--input", saved, engine=OTHER_ENGINE)
+    docker("load", "--input", saved, engine=services.engine(2))
 
 
 @pytest.fixture
@@ -52,7 +52,7 @@ def on_both(fleet, task_image):
         expected = run([], lambda: None, how)
         if left := docker("ps", "--all", "--quiet").split():
             docker("rm", "--force", *left)
-        for engine in (ENGINE, OTHER_ENGINE):
+        for engine in (services.engine(), services.engine(2)):
             fleet.worker(ADMIN, "--docker", engine, "--host-memory", f"{COUNT // 2}GiB")
         assert run([fleet.binary, "docker", "--ignore-cap", "SYS_ADMIN", "--"], fleet.kill_coordinator, how) == expected
         assert fleet.json("sandbox", "ls") == []

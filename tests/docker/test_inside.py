@@ -3,7 +3,8 @@
 import subprocess
 
 import pytest
-from harness import ADMIN, BUSYBOX, TIMEOUT_S, docker, host_image, until
+
+from tests.harness import ADMIN, BUSYBOX, TIMEOUT_S, docker, host_image, until
 
 IMPORT = "tar -cC /usr/bin busybox | docker import --change 'ENTRYPOINT [\"/busybox\"]' - box\n"
 

@@ -1,6 +1,5 @@
 """Docker's own clients must get from `longshore docker` what they get from an Engine."""
 
-import os
 import subprocess
 from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
@@ -8,8 +7,9 @@ from pathlib import Path
 import pytest
 from docker import DockerClient
 from docker.errors import APIError, DockerException
-from harness import ADMIN, BUSYBOX, ENGINE, TIMEOUT_S, docker, until
 from requests.exceptions import ChunkedEncodingError
+
+from tests.harness import ADMIN, BUSYBOX, TIMEOUT_S, docker, services, until
 
 IMAGES = {"I": BUSYBOX, "C": "longshore-test/configured:latest", "E": "longshore-test/entry:latest"}
 IMAGES["H"] = "longshore-test/checked:latest"
@@ -20,7 +20,7 @@ def lines_of(name):
 
 
 def compare(calls, results_on, fleet):
-    expected = list(results_on(ENGINE))
+    expected = list(results_on(services.engine()))
     fleet.worker(ADMIN)
     results = zip(calls, expected, results_on(fleet.serve("--reserve", "256MiB")), strict=True)
     different = [f"{call}\n  Engine: {theirs}\n  ours:   {ours}" for call, theirs, ours in results if theirs != ours]
@@ -156,14 +156,14 @@ def test_a_command_outlasts_restarts_and_a_lost_container_gives_no_exit_code(fle
 
 def test_a_command_that_overlooks_a_lost_container_does_not_pass(fleet):
     fleet.worker(ADMIN)
-    kill = f"docker -H {ENGINE} ps -q --filter ancestor={BUSYBOX} | xargs docker -H {ENGINE} kill"
+    kill = f"docker -H {services.engine()} ps -q --filter ancestor={BUSYBOX} | xargs docker -H {services.engine()} kill"
     script = f"docker run -d --name task {BUSYBOX} sleep 600; {kill}; docker wait task; true"
     code, text = fleet.call("docker", "--", "sh", "-c", script)
     assert code == 3 and "container task is lost" in text, text
 
 
 def test_images_are_spread_and_containers_follow_them(fleet, registry):
-    engines = [ENGINE, os.environ["LONGSHORE_TEST_DOCKER_2"]]
+    engines = [services.engine(), services.engine(2)]
     repository = f"127.0.0.1:{registry()}/task"
     images = [f"{repository}:{number}" for number in range(4)]
     source = docker("create", BUSYBOX, "true")

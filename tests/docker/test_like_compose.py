@@ -2,7 +2,7 @@
 
 import subprocess
 
-from harness import ADMIN, BUSYBOX
+from tests.harness import ADMIN, BUSYBOX
 
 FILES = {
     ".env": 'T_FILE=file\nT_SHELL=hidden\nEMPTY=\nexport JOINED="${T_FILE}/$T_SHELL" # note\n',

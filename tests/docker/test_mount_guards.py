@@ -13,8 +13,10 @@ import pytest
 from docker import DockerClient
 from docker.errors import APIError
 from docker.types import Mount
-from harness import ADMIN, BUSYBOX, TIMEOUT_S
-from trees import LIST, SEED, changes, described, in_ascii
+
+from tests.harness import ADMIN, BUSYBOX, SEED, TIMEOUT_S
+
+from .trees import LIST, changes, described, in_ascii
 
 
 class Mounted:
@@ -132,7 +134,6 @@ def test_a_change_on_both_sides_loses_nothing(mounted):
 
 
 def test_random_changes_on_both_sides_at_once_lose_nothing_and_end_equal(mounted):
-    print(f"SEED={SEED}")
     draw, shared = random.Random(SEED), mounted.shared
     sums = 'find . -type f -exec sh -c \'for f; do echo $(echo "$f" | md5sum) $(md5sum <"$f"); done\' - {} +'
     for _ in range(60):

@@ -4,17 +4,19 @@ SWE-bench Pro and Multi-SWE-bench are not run themselves: their tests make the s
 """
 
 import json
-import os
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 from docker import DockerClient
-from harness import ADMIN, ENGINE, TIMEOUT_S, docker, host_image, until
-from trees import described
 
-AUTOGEN = Path(os.environ["HARNESSES"]).with_name("docker-autogen")
+from tests.harness import ADMIN, TIMEOUT_S, docker, host_image, services, until
+from tests.harness.environments import environment
+
+from .trees import described
+
+AUTOGEN = environment("docker-autogen")
 IMAGE = "longshore-test/mounting:latest"
 PREPARE = """
 mkdir -p /app /home /workspace; cd /app; echo old >value; git init -q; touch /workspace/of-image
@@ -41,7 +43,7 @@ def on_both(fleet):
     """Returns what `run` returns for the Engine, after checking that it returns the same for the fleet."""
 
     def compare(run):
-        expected = run(ENGINE, "engine")
+        expected = run(services.engine(), "engine")
         until("the Engine has removed its containers", lambda: docker("ps", "--all", "--quiet") == "")
         fleet.worker(ADMIN)
         assert run(fleet.serve("--reserve", "128MiB"), "fleet") == expected

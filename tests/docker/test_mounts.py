@@ -11,9 +11,11 @@ from pathlib import Path
 
 import pytest
 from docker import DockerClient
-from harness import ADMIN, BUSYBOX, ENGINE, TIMEOUT_S
-from test_like_an_engine import compare, lines_of
-from trees import LIST, SEED, changes, described, in_ascii
+
+from tests.harness import ADMIN, BUSYBOX, SEED, TIMEOUT_S, services
+
+from .test_like_an_engine import compare, lines_of
+from .trees import LIST, changes, described, in_ascii
 
 ROLES = ["rw", "rw", "ro"]
 
@@ -66,10 +68,9 @@ class World:
 
 @pytest.mark.parametrize("rounds", [pytest.param(12, marks=pytest.mark.short), 150])
 def test_random_changes_on_both_sides_give_the_same_files(fleet, rounds):
-    print(f"SEED={SEED}")
     draw = random.Random(SEED + rounds)
     fleet.worker(ADMIN)
-    theirs = World(ENGINE, fleet.home / "theirs")
+    theirs = World(services.engine(), fleet.home / "theirs")
     try:
         ours = World(fleet.serve("--reserve", "128MiB"), fleet.home / "ours")
         log = fleet.home / f"{len(fleet.processes) - 1}.log"

@@ -3,8 +3,8 @@
 import json
 
 import pytest
-from conftest import OTHER_ENGINE
-from harness import ADMIN, BUSYBOX, certificate, docker
+
+from tests.harness import ADMIN, BUSYBOX, certificate, docker, services
 
 PASSWORD = "open-sesame"
 HTPASSWD = "ci:$2b$04$KW8T8h6L5VWqNfoFtrL48usK/3pfmof97CHarED7uD0bHPZSmeOUa\n"
@@ -29,7 +29,7 @@ def stored(user, digest):
 
 
 def elsewhere(user, image):
-    return docker("--config", user.home, "run", "--rm", "--network", "none", image, engine=OTHER_ENGINE)
+    return docker("--config", user.home, "run", "--rm", "--network", "none", image, engine=services.engine(2))
 
 
 @pytest.mark.short

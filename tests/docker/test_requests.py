@@ -1,14 +1,12 @@
 """Requests that Docker's own clients would not send: an Engine's reading of them counts, and nothing is dropped."""
 
 import json
-import os
 import random
 
 import pytest
 from docker import APIClient
-from harness import ADMIN, BUSYBOX, ENGINE
 
-SEED = int(os.environ.get("SEED") or random.randrange(1 << 32))
+from tests.harness import ADMIN, BUSYBOX, SEED, services
 
 LOOK = "id; pwd; hostname; echo $Mixed $mixed ${FROM_IMAGE-unset}; ulimit -n; df /Scratch | grep -c tmpfs; touch /x; "
 LOOK += "grep CapBnd /proc/self/status; env | grep -c -i _proxy="
@@ -80,11 +78,10 @@ def seen_on(host, seed):
 
 
 def test_keys_are_read_as_an_engine_reads_them(fleet):
-    print(f"SEED={SEED}")
     fleet.worker(ADMIN)
     host = fleet.serve()
     for seed in range(SEED, SEED + 5):
-        expected = seen_on(ENGINE, seed)
+        expected = seen_on(services.engine(), seed)
         assert "uid=7 gid=8" in expected[0] and "Read-only" in expected[0]
         assert seen_on(host, seed) == expected
 

@@ -8,12 +8,12 @@ import os
 import re
 import subprocess
 from collections import defaultdict
-from pathlib import Path
 from xml.etree import ElementTree
 
-from harness import ADMIN, BUSYBOX, ENGINE, ROOT, docker
+from tests.harness import ADMIN, BUSYBOX, ROOT, docker, services
+from tests.harness.environments import environment
 
-SDK = Path(os.environ["HARNESSES"]).with_name("docker-sdk")
+SDK = environment("docker-sdk")
 FILES = ["api_container_test", "api_exec_test", "api_healthcheck_test", "models_containers_test"]
 REFERENCE = ROOT / "docs/reference/docker.md"
 
@@ -75,7 +75,7 @@ def test_what_passes_on_an_engine_passes_or_is_refused_by_name(fleet):
     docker("commit", "-c", 'CMD ["sh"]', source, "alpine:3.10")
     docker("tag", "alpine:3.10", "alpine")
     docker("rm", source)
-    on_engine = run([f"{file}.py" for file in FILES], ENGINE, fleet.home, lambda *_: False)
+    on_engine = run([f"{file}.py" for file in FILES], services.engine(), fleet.home, lambda *_: False)
     docker("network", "prune", "--force")
     docker("volume", "prune", "--all", "--force")
     passed = [test for test, error in on_engine.items() if error is None]

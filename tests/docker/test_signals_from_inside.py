@@ -4,7 +4,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from docker import DockerClient
-from harness import ADMIN, BUSYBOX, ENGINE, TIMEOUT_S, host_image, until
+
+from tests.harness import ADMIN, BUSYBOX, TIMEOUT_S, host_image, services, until
 
 # The program answers each line in a pipe. A signal that it has got before the line has had its effect by then.
 PROGRAM = """trap 'echo USR1' USR1; mkfifo /tmp/in; exec 3<>/tmp/in; echo $$ >/tmp/pid; echo up
@@ -46,7 +47,7 @@ def test_signals_have_the_effects_that_they_have_on_an_engine(fleet):
         with ThreadPoolExecutor(4) as pool:
             return dict(zip(COMMANDS, pool.map(lambda command: effects(host, command), COMMANDS), strict=True))
 
-    expected = all_effects(ENGINE)
+    expected = all_effects(services.engine())
     assert all(logs.endswith(b"end\n") for _, _, logs in expected.values()), expected
     assert all_effects(fleet.serve("--reserve", "64MiB")) == expected
 

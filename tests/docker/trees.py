@@ -1,10 +1,8 @@
 """What the tests of mounts share: a description of a directory, and shell commands that change one at random."""
 
 import os
-import random
 import stat
 
-SEED = int(os.environ.get("SEED") or random.randrange(2**32))
 NAMES = ["a", "b", "c", "d e", "\udcff\n"]
 # Describes the working directory in a container. An Engine's logs keep only UTF-8.
 LIST = "(find . -exec stat -c '%N %a %u %F' {} +; find . -type f -exec md5sum {} +) | tr '\\377' X | sort"

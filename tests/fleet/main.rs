@@ -62,6 +62,6 @@ fn run(rows: &[&Row]) -> ExitCode {
     if failed.is_empty() {
         return ExitCode::SUCCESS;
     }
-    println!("make test-fleet ROWS={}", failed.join(","));
+    println!("make test-fleet ARGS={}", failed.join(","));
     ExitCode::FAILURE
 }

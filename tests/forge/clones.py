@@ -4,8 +4,8 @@ import os
 import subprocess
 import tempfile
 
-from fleet import pipeline
-from gitea import PASSWORD
+from .fleet import pipeline
+from .gitea import PASSWORD
 
 CI = ".longshore/ci.yaml"
 LFS = "filter=lfs diff=lfs merge=lfs -text"

@@ -1,14 +1,11 @@
-"""One Gitea, one fleet and one browser for all tests. `scripts/test-forge.sh` sets the variables."""
-
-import os
-import shutil
+"""One Gitea, one fleet and one browser for all tests."""
 
 import pytest
-from fleet import Fleet
-from gitea import Gitea, Repository
-from playwright.sync_api import expect, sync_playwright
 
-TIMEOUT_MS = 120_000  # far longer than anything here takes
+from tests.harness.browser import TIMEOUT_MS
+
+from .fleet import Fleet
+from .gitea import Gitea, Repository
 
 
 @pytest.fixture(scope="session")
@@ -45,13 +42,6 @@ def forks_allowed(fleet):
     fleet.ok("policy", "set", "-", stdin="pools: {default: {forks: true}}")
     yield
     fleet.ok("policy", "set", "-", stdin="pools: {}")
-
-
-@pytest.fixture(scope="session")
-def browser():
-    expect.set_options(timeout=TIMEOUT_MS)
-    with sync_playwright() as playwright:
-        yield playwright.chromium.launch(executable_path=os.environ.get("CHROMIUM") or shutil.which("chromium"))
 
 
 @pytest.fixture

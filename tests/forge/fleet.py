@@ -1,7 +1,6 @@
 """A fleet that serves repositories."""
 
-from gitea import free_port, until
-from harness import ADMIN, BUSYBOX, Longshore
+from tests.harness import ADMIN, BUSYBOX, Longshore, free_port, until
 
 SOURCES = {"sources": [{"path": ".", "target": "/src"}], "workdir": "/src"}
 

@@ -4,14 +4,14 @@ import json
 import os
 import shutil
 import signal
-import socket
 import subprocess
 import tempfile
-import time
 import uuid
 from pathlib import Path
 
 import requests
+
+from tests.harness import free_port, until
 
 PASSWORD = "a-long-password-1"
 NOBODY = 65534
@@ -44,20 +44,6 @@ ISSUE_INDEXER_TYPE = db
 [log]
 LEVEL = Warn
 """
-
-
-def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        return server.getsockname()[1]
-
-
-def until(what, condition, seconds=300):
-    """Polls until the condition holds. Use it when there is no event to wait for."""
-    deadline = time.monotonic() + seconds
-    while not (found := condition()):
-        assert time.monotonic() < deadline, f"waited in vain until {what}"
-        time.sleep(0.1)
-    return found
 
 
 class Gitea:

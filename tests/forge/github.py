@@ -13,14 +13,16 @@ import threading
 import time
 import uuid
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from pathlib import Path
 from urllib.parse import parse_qsl, unquote, urlsplit
 
 import jsonschema
 import requests
-from github_limits import RateLimits
 
-PUBLISHED = Path(os.environ["GITHUB_PUBLISHED"])
+from tests.harness import CACHE
+
+from .github_limits import RateLimits
+
+PUBLISHED = CACHE / "github"
 API = json.loads((PUBLISHED / "api.github.com.json").read_text())
 EXAMPLES = json.loads((PUBLISHED / "examples.json").read_text())
 TOKEN, APP_ID = "a-token", "1234"

@@ -14,10 +14,12 @@ from pathlib import Path
 
 import gitea as gitea_module
 import pytest
-from clones import CI, LFS, LISTING, home_of, push_and_compare, seen, started, use_lfs
-from fleet import pipeline
-from gitea import Gitea, Repository
-from harness import ROOT
+
+from tests.harness import ROOT, SEED
+
+from .clones import CI, LFS, LISTING, home_of, push_and_compare, seen, started, use_lfs
+from .fleet import pipeline
+from .gitea import Gitea, Repository
 
 
 def link(repository, path, commit):
@@ -68,9 +70,7 @@ def test_rows_are_read_from_parquet_shards_in_lfs(fleet, app):
 
 
 def test_random_commits_equal_their_clones(fleet, app):
-    seed = int(os.environ.get("SEED") or random.randrange(1 << 32))
-    print("SEED", seed)
-    choice = random.Random(seed).choice
+    choice = random.Random(SEED).choice
     app.commit(LISTING)
     for _ in range(12):
         for _ in range(4):

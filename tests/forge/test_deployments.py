@@ -1,8 +1,11 @@
 """A deployment runs once, in order, and only for those who may start it."""
 
 import pytest
-from fleet import pipeline
-from gitea import Clone, until
+
+from tests.harness import until
+
+from .fleet import pipeline
+from .gitea import Clone
 
 CI = ".longshore/ci.yaml"
 GROUP = {"group": "ci-${{ git.branch }}", "cancel": True}

@@ -9,10 +9,12 @@ import threading
 
 import pytest
 import requests
-from fleet import Fleet, pipeline
-from gitea import Clone, Repository, until
-from harness import ADMIN
-from relay import Relay
+
+from tests.harness import ADMIN, until
+
+from .fleet import Fleet, pipeline
+from .gitea import Clone, Repository
+from .relay import Relay
 
 CI = ".longshore/ci.yaml"
 

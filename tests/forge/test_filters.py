@@ -2,7 +2,10 @@
 reference."""
 
 import pytest
-from gitea import Gitea, until
+
+from tests.harness import until
+
+from .gitea import Gitea
 
 FILTERS = [
     ["v[0-9]+.[0-9]+"],

@@ -7,12 +7,14 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import requests
-from fleet import Fleet, pipeline
-from gitea import Clone, until
-from github import APP_ID, EXAMPLES, TOKEN, GitHub, check, operation_of
-from github_limits import HOURLY
-from harness import ADMIN
 from jsonschema import ValidationError
+
+from tests.harness import ADMIN, until
+
+from .fleet import Fleet, pipeline
+from .gitea import Clone
+from .github import APP_ID, EXAMPLES, TOKEN, GitHub, check, operation_of
+from .github_limits import HOURLY
 
 CI = ".longshore/ci.yaml"
 PAYLOADS = {event["name"]: event["examples"] for event in EXAMPLES}

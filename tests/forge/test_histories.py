@@ -7,15 +7,14 @@ import collections
 import os
 import random
 import subprocess
-import uuid
 
 import pytest
-from fleet import Coordinator, Fleet, pipeline
-from gitea import Repository, until
-from harness import ADMIN
-from make_image import image_with_make
 
-SEED = os.environ.get("SEED") or uuid.uuid4().hex
+from tests.harness import ADMIN, SEED, image_with_make, until
+
+from .fleet import Coordinator, Fleet, pipeline
+from .gitea import Repository
+
 ACTIONS = 10
 MODULES = ("a", "b")
 BASES = ("main", "stable")
@@ -213,7 +212,6 @@ def violations(history, truth):
 
 @pytest.mark.parametrize("number", range(int(os.environ.get("HISTORIES") or 30)))
 def test_a_commit_is_green_only_if_a_fresh_clone_passes(gitea, own_fleet, tmp_path, number):
-    print(f"SEED={SEED}")
     app = Repository(gitea, tmp_path, gitea.user("owner"))
     own_fleet.connect(app, "--poll", "1s", "--tenant", app.owner)
     try:

@@ -7,10 +7,13 @@ import sqlite3
 import time
 
 import pytest
-from fleet import Fleet, pipeline
-from gitea import PASSWORD, Repository, until
 from playwright.sync_api import expect
-from test_page import sign_in, status_of  # noqa: F401
+
+from tests.harness import until
+
+from .fleet import Fleet, pipeline
+from .gitea import PASSWORD, Repository
+from .test_page import sign_in, status_of  # noqa: F401
 
 CI = ".longshore/ci.yaml"
 DEPLOY = {CI: pipeline(["push", "pull_request", "manual"], {"secrets": ["DEPLOY"], "run": "echo ${#DEPLOY}"})}

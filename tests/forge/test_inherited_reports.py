@@ -4,7 +4,8 @@ import subprocess
 import uuid
 
 import pytest
-from harness import ADMIN, Longshore, until
+
+from tests.harness import ADMIN, Longshore, until
 
 WRITE = """echo '<testsuite><testcase name="t"/></testsuite>' >/junit.xml"""
 REPORTS = {"reports": {"junit": "/*.xml"}}

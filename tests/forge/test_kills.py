@@ -5,12 +5,12 @@ import collections
 import os
 import random
 import threading
-import uuid
 
-from fleet import Coordinator, Fleet, pipeline
-from gitea import Gitea, Repository, until
-from harness import ADMIN
-from relay import Relay
+from tests.harness import ADMIN, SEED, services, until
+
+from .fleet import Coordinator, Fleet, pipeline
+from .gitea import Gitea, Repository
+from .relay import Relay
 
 PUSHES = int(os.environ.get("PUSHES") or 200)
 PUSHES_OF_BRANCH = 4
@@ -20,9 +20,7 @@ KILL_EVERY = 6
 
 
 def test_each_final_commit_has_one_run_and_its_status(tmp_path):
-    seed = os.environ.get("SEED") or uuid.uuid4().hex
-    print(f"SEED={seed}")
-    dice, fleet, gitea, fates = random.Random(seed), Fleet(tmp_path), Gitea(), collections.Counter()
+    dice, fleet, gitea, fates = random.Random(SEED), Fleet(tmp_path), Gitea(), collections.Counter()
 
     def targets():
         times = dice.choices([0, 1, 2], [3, 6, 1])[0]
@@ -31,7 +29,7 @@ def test_each_final_commit_has_one_run_and_its_status(tmp_path):
 
     with Relay(targets) as relay:
         try:
-            flags = ["--database", os.environ["LONGSHORE_TEST_POSTGRES"], "--public-url", relay.url]
+            flags = ["--database", services.postgres(), "--public-url", relay.url]
             coordinators = [Coordinator(fleet, *flags) for _ in range(2)]
             fleet.url = fleet.env["LONGSHORE_COORDINATOR"] = coordinators[0].url
             fleet.env["LONGSHORE_TOKEN"] = ADMIN

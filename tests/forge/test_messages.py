@@ -3,10 +3,11 @@
 import json
 
 import pytest
-from fleet import pipeline
-from gitea import until
-from harness import BUSYBOX
-from relay import Relay
+
+from tests.harness import BUSYBOX, until
+
+from .fleet import pipeline
+from .relay import Relay
 
 CI = {".longshore/ci.yaml": pipeline("push", {"name": "test", "run": "test ! -s broken"})}
 

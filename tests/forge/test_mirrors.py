@@ -8,10 +8,12 @@ import threading
 
 import gitea as gitea_module
 import pytest
-from clones import LISTING, cloned, home_of, push_and_compare, seen, use_lfs
-from fleet import Fleet
-from gitea import Clone, Gitea, Repository, free_port
-from harness import certificate
+
+from tests.harness import certificate, free_port
+
+from .clones import LISTING, cloned, home_of, push_and_compare, seen, use_lfs
+from .fleet import Fleet
+from .gitea import Clone, Gitea, Repository
 
 DAMAGES = {
     "an empty branch": ("refs/heads/main", lambda _: b""),

@@ -3,10 +3,13 @@
 import json
 
 import pytest
-from fleet import pipeline
-from gitea import PASSWORD, Repository, until
-from pictures import picture
 from playwright.sync_api import expect
+
+from tests.harness import until
+from tests.harness.browser import picture
+
+from .fleet import pipeline
+from .gitea import PASSWORD, Repository
 
 CI = ".longshore/ci.yaml"
 

@@ -2,8 +2,11 @@
 
 import pytest
 import requests
-from fleet import pipeline
-from gitea import PASSWORD, until
+
+from tests.harness import until
+
+from .fleet import pipeline
+from .gitea import PASSWORD
 
 CI = ".longshore/ci.yaml"
 BOTH = ["push", "pull_request"]

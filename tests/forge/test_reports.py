@@ -1,10 +1,12 @@
 """Tests how a run's test report uses the results of the repository's other runs."""
 
 import pytest
-from fleet import pipeline
-from gitea import until
-from pictures import picture
 from playwright.sync_api import expect
+
+from tests.harness import until
+from tests.harness.browser import picture
+
+from .fleet import pipeline
 
 # A line of `cases` has a test's name, its seconds, and the attempts in which it fails.
 RUNNER = """

@@ -3,8 +3,11 @@ and whichever user owns Longshore's token."""
 
 import pytest
 import requests
-from gitea import PASSWORD, Repository, until
-from test_identity import moved
+
+from tests.harness import until
+
+from .gitea import PASSWORD, Repository
+from .test_identity import moved
 
 
 def is_trusted(fleet, app, author, pusher):

@@ -7,11 +7,12 @@ import re
 import shutil
 
 import pytest
-from clones import started
-from fleet import Fleet, pipeline
-from gitea import Repository
-from harness import BUSYBOX, Longshore
-from make_image import image_with_make, shell
+
+from tests.harness import BUSYBOX, SEED, Longshore, image_with_make, shell
+
+from .clones import started
+from .fleet import Fleet, pipeline
+from .gitea import Repository
 
 SOURCES = {"sources": [{"path": "app", "target": "/src"}]}
 
@@ -261,9 +262,7 @@ def blob_bytes(user):
 
 
 def test_a_base_and_its_deltas_give_what_is_in_the_directory(project):
-    seed = int(os.environ.get("SEED") or random.randrange(1 << 32))
-    print(f"SEED={seed}")
-    dice = random.Random(seed)
+    dice = random.Random(SEED)
     project.write(large_tree(dice))
     project.build, project.children = {"name": "test", "image": BUSYBOX, "run": LISTING} | SOURCES, []
     edits = [

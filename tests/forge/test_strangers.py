@@ -3,9 +3,11 @@
 import json
 
 import pytest
-from fleet import pipeline
-from gitea import PASSWORD, Clone, Repository, until
-from harness import BUSYBOX
+
+from tests.harness import BUSYBOX, until
+
+from .fleet import pipeline
+from .gitea import PASSWORD, Clone, Repository
 
 CI = ".longshore/ci.yaml"
 CONTEXT = "ci (pull_request)"

@@ -3,10 +3,11 @@
 import json
 
 import pytest
-from fleet import Fleet, pipeline
-from gitea import Clone, Repository, until
-from harness import ROOT
-from make_image import image_with_make
+
+from tests.harness import ROOT, image_with_make, until
+
+from .fleet import Fleet, pipeline
+from .gitea import Clone, Repository
 
 CI = ".longshore/ci.yaml"
 KNOWN = {"name": "event.name", "ref": "event.ref", "branch": "git.branch", "tag": "git.tag", "title": "event.title"}

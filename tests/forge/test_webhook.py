@@ -2,9 +2,11 @@
 
 import time
 
-from fleet import pipeline
-from gitea import Repository, until
-from relay import Relay
+from tests.harness import until
+
+from .fleet import pipeline
+from .gitea import Repository
+from .relay import Relay
 
 
 def test_a_silent_webhook_is_noted_and_polls_stand_in_for_it(gitea, fleet, tmp_path):

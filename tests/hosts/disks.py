@@ -9,14 +9,10 @@ import uuid
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from harness import ADMIN, AS_ROOT, BINARY, ROOT, until
+from tests.harness import ADMIN, AS_ROOT, BINARY, ROOT, as_root, until
 
 SCRIPTS = ROOT / "scripts"
 NOT_ROOT = ["setpriv", "--reuid", "61001", "--regid", os.getgid(), "--clear-groups"]
-
-
-def as_root(*command):
-    return subprocess.check_output([*AS_ROOT, *map(str, command)], text=True)
 
 
 class Disk:

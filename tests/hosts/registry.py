@@ -4,7 +4,6 @@ import gzip
 import hashlib
 import io
 import json
-import os
 import re
 import shutil
 import socket
@@ -17,13 +16,17 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import requests
-from harness import AS_ROOT, ENGINE, TIMEOUT_S, until
 
-ENGINES = [ENGINE, os.environ["LONGSHORE_TEST_DOCKER_2"]]
+from tests.harness import AS_ROOT, TIMEOUT_S, services, until
+
 DOCKER_HUB_429 = (429, b'{"errors":[{"code":"TOOMANYREQUESTS","message":"pull rate limit reached"}]}')
 PLAIN_429 = (429, b"slow down")
 MANIFEST = "application/vnd.docker.distribution.manifest.v2+json"
 INDEX = "application/vnd.docker.distribution.manifest.list.v2+json"
+
+
+def engines():
+    return [services.engine(1), services.engine(2)]
 
 
 def digest(content):
@@ -31,7 +34,7 @@ def digest(content):
 
 
 def own_architecture():
-    ask = ["docker", "--host", ENGINE, "version", "--format", "{{.Server.Arch}}"]
+    ask = ["docker", "--host", services.engine(), "version", "--format", "{{.Server.Arch}}"]
     return subprocess.check_output(ask, text=True).strip()
 
 
@@ -195,7 +198,7 @@ def running_registry(folder):
             address = until("the registry listens", lambda: re.search(r"listening on ([\d.:]+)", log.read_text()))
             registry = Registry(f"http://{address[1]}")
             with ExitStack() as proxies:
-                for engine in ENGINES:
+                for engine in engines():
                     proxies.enter_context(registry.serving(engine))
                 yield registry
         finally:

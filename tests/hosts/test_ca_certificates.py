@@ -4,8 +4,8 @@ import json
 import re
 
 import pytest
-from harness import ADMIN, BUSYBOX, ROOT, certificate
-from make_image import shell
+
+from tests.harness import ADMIN, BUSYBOX, ROOT, certificate, shell
 
 IMAGE = "longshore-test/tls-clients:latest"
 CLIENTS = ["curl", "git", "python", "node", "java"]

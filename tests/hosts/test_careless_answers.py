@@ -2,17 +2,15 @@
 
 import itertools
 import json
-import os
 import random
 from collections import Counter
 from functools import partial
 
-import careless
 import pytest
-from disks import own_host
-from harness import ADMIN, BUSYBOX, until
 
-SEED = int(os.environ.get("SEED") or random.randrange(10**9))
+from tests.harness import ADMIN, BUSYBOX, SEED, careless, until
+
+from .disks import own_host
 
 # The answer notes that it was drawn, hands out its result, and then does its damage.
 ANSWER = """echo $LONGSHORE_ROW_KEY >>/draws/log
@@ -94,7 +92,7 @@ def assert_only_right_answers_pass(user, rows):
         for row, record, verdict in zip(rows, records, expected, strict=True)
         if record["verdict"] != verdict
     ]
-    assert differing == [], f"SEED={SEED}"
+    assert differing == []
     assert user.json("results")[1]["scores"]["pass_rate"]["rate"] == 0.25
     user.ok("replay")
 
@@ -111,7 +109,6 @@ def assert_each_answer_is_drawn_once_and_scored(user, rows):
 
 @pytest.mark.parametrize("count", [pytest.param(32, marks=pytest.mark.short), 400])
 def test_the_pass_rate_is_that_of_the_right_answers(user, count):
-    print(f"SEED={SEED}")
     assert_each_answer_is_drawn_once_and_scored(user, answers(count, SEED))
 
 
@@ -126,7 +123,6 @@ def test_two_answers_that_fill_the_disk_at_once_spare_their_neighbours(user):
 
 
 def test_the_pass_rate_stays_while_workers_and_engines_are_killed(user):
-    print(f"SEED={SEED}")
     rows = answers(400, SEED + 1)
     draw = random.Random(SEED)
     with small_host(user) as host:

@@ -4,8 +4,10 @@ import time
 from pathlib import Path
 
 import pytest
-from bash_image import image_with_bash
-from harness import ADMIN, BUSYBOX, until
+
+from tests.harness import ADMIN, BUSYBOX, until
+
+from .bash_image import image_with_bash
 
 
 class Fleet:

@@ -3,10 +3,12 @@
 import subprocess
 
 import pytest
-from disks import SCRIPTS, own_host
-from harness import BUSYBOX
-from registry import running_registry
-from test_pulls import SHOW, seen
+
+from tests.harness import BUSYBOX
+
+from .disks import SCRIPTS, own_host
+from .registry import running_registry
+from .test_pulls import SHOW, seen
 
 
 @pytest.fixture

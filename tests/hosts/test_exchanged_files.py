@@ -1,18 +1,16 @@
 """Whatever a step does to its files, its child sees the same: on this host, on the other store, and from a registry."""
 
-import os
-import random
 from pathlib import Path
 
 import pytest
-from disks import NOT_ROOT, as_root, own_host
-from harness import ADMIN, BUSYBOX, ENGINE
-from make_image import shell
-from registry import ENGINES, running_registry
+
+from tests.harness import ADMIN, BUSYBOX, SEED, as_root, services, shell
+
+from .disks import NOT_ROOT, own_host
+from .registry import running_registry
 
 IMAGE = "longshore-test/random-files:latest"
 PROGRAM = "/usr/bin/python3 -BS /random_files.py"
-SEED = int(os.environ.get("SEED") or random.randrange(10**9))
 CHAINS = 4
 
 
@@ -66,7 +64,7 @@ def check_chain(user, seed, here, there, moves_holes):
 @pytest.mark.parametrize("through", [pytest.param("coordinator", marks=pytest.mark.short), "registry"])
 def test_a_child_sees_its_parents_files_everywhere(user, image_tar, through):
     with own_host(user, "containerd") as host, running_registry(user.home) as registry:
-        for engine in (ENGINE, host.engine):
+        for engine in (services.engine(), host.engine):
             as_root("docker", "--host", engine, "import", image_tar, IMAGE)
         flags = ["--registry", f"{registry.upstream}/snapshots"] if through == "registry" else []
         host.start_worker("--pool", "containerd", *flags, prefix=NOT_ROOT)
@@ -76,6 +74,6 @@ def test_a_child_sees_its_parents_files_everywhere(user, image_tar, through):
             snapshot, files = check_chain(user, seed, *pools, moves_holes=not flags)
             if flags:
                 pushed = f"{registry.host}/snapshots:{snapshot.removeprefix('longshore/').replace(':', '-')}"
-                run = ["docker", "--host", ENGINES[1], "run", "--rm", "--network", "none", pushed]
+                run = ["docker", "--host", services.engine(2), "run", "--rm", "--network", "none", pushed]
                 assert lines(as_root(*run, *PROGRAM.split(), "look"), "file") == files, "with plain Docker"
         assert any(name.endswith(".local") for name in host.images("longshore/cache"))

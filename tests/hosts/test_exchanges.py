@@ -5,9 +5,11 @@ import uuid
 from functools import partial
 
 import pytest
-from disks import NOT_ROOT, as_root, own_host
-from harness import ADMIN, BUSYBOX, TIMEOUT_S, until
-from holding_proxy import LOAD, HoldingProxy, StallingProxy
+
+from tests.harness import ADMIN, BUSYBOX, TIMEOUT_S, as_root, until
+
+from .disks import NOT_ROOT, own_host
+from .holding_proxy import LOAD, HoldingProxy, StallingProxy
 
 STORES = ["overlay2", "containerd"]
 CHECK = "seq 400000 | cmp - /numbers; [ ! -e /bin/yes ]"

@@ -4,8 +4,10 @@ import os
 import shutil
 
 import pytest
-from disks import loop_disk, own_host
-from harness import ADMIN, until
+
+from tests.harness import ADMIN, until
+
+from .disks import loop_disk, own_host
 
 
 def test_snapshots_are_evicted_when_inodes_run_low(user):

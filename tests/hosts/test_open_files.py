@@ -3,9 +3,10 @@
 import shutil
 from concurrent.futures import ThreadPoolExecutor
 
-from bash_image import image_with_bash
-from disks import own_host
-from harness import BUSYBOX
+from tests.harness import BUSYBOX
+
+from .bash_image import image_with_bash
+from .disks import own_host
 
 # Lower than Docker's 1,024, so that few commands exceed it.
 SOFT_LIMIT = 48

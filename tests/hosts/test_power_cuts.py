@@ -6,10 +6,12 @@ import shutil
 import socket
 
 import pytest
-from disks import NOT_ROOT, as_root, loop_disk, own_host
-from harness import ADMIN, AS_ROOT, BUSYBOX, TIMEOUT_S, until
-from holding_proxy import LOAD, HoldingProxy
-from registry import running_registry, small_layer
+
+from tests.harness import ADMIN, AS_ROOT, BUSYBOX, TIMEOUT_S, as_root, until
+
+from .disks import NOT_ROOT, loop_disk, own_host
+from .holding_proxy import LOAD, HoldingProxy
+from .registry import running_registry, small_layer
 
 STORES = ["overlay2", "containerd"]
 PARENT = {"name": "parent", "cache": True, "run": "seq 400000 >/numbers"}

@@ -5,9 +5,11 @@ import re
 import subprocess
 
 import pytest
-from disks import own_host
-from harness import ADMIN, BUSYBOX, ENGINE, until
-from registry import DOCKER_HUB_429, ENGINES, PLAIN_429, own_architecture, running_registry
+
+from tests.harness import ADMIN, BUSYBOX, services, until
+
+from .disks import own_host
+from .registry import DOCKER_HUB_429, PLAIN_429, engines, own_architecture, running_registry
 
 SHOW = "echo saw-$(cat /version)"
 USES = ["image", "service", "build"]
@@ -20,10 +22,12 @@ def registry(tmp_path):
         yield running
 
 
-def start_fleet(user, engines=ENGINES):
+def start_fleet(user, hosts=2):
     user.env["LONGSHORE_TOKEN"] = ADMIN
     user.coordinator()
-    return [user.worker(ADMIN, "--docker", engine, "--slots", "1") for engine in engines]
+    return [
+        user.worker(ADMIN, "--docker", engine, "--slots", "1") for engine in map(services.engine, range(1, hosts + 1))
+    ]
 
 
 def docker(engine, *args):
@@ -94,7 +98,7 @@ def test_only_a_steps_own_pull_refuses_an_old_copy_when_the_pull_fails(user, reg
 
 @pytest.mark.parametrize("use", USES)
 def test_hosts_with_different_copies_run_one_content(user, registry, use):
-    for engine, copy in zip(ENGINES, ["one", "two"], strict=True):
+    for engine, copy in zip(engines(), ["one", "two"], strict=True):
         docker(engine, "pull", registry.push("app", copy))
     step = showing(user, use, registry.push("app", "three"))
     start_fleet(user)
@@ -108,7 +112,7 @@ def test_hosts_with_different_copies_run_one_content(user, registry, use):
 
 def test_a_run_keeps_its_content_when_another_run_moves_the_tag(user, registry):
     step = showing(user, "image", registry.push("app", "one"))
-    start_fleet(user, [ENGINE])
+    start_fleet(user, hosts=1)
     user.ok("submit", user.file(step, step | {"name": "later", "needs": ["s"], "approval": "go on?"}))
     run = user.ended("", ADMIN).id
     until("the first step has passed", lambda: "person's approval" in user.ok("why", run, "later"))
@@ -154,13 +158,13 @@ def await_approval(user, step):
 def test_lost_content_ends_a_step_until_the_registry_has_its_digest_again(user, registry, use):
     image = registry.push("app", "one")
     step = showing(user, use, image)
-    start_fleet(user, [ENGINE])
+    start_fleet(user, hosts=1)
     gate = {"name": "gate", "run": "true", "needs": ["s"], "approval": "go on?"}
     user.ok("submit", user.file(step, gate, step | {"name": "later", "needs": ["gate"]}))
     await_approval(user, "gate")
-    remove = ["docker", "--host", ENGINE, "rmi", image]
+    remove = ["docker", "--host", services.engine(), "rmi", image]
     until("no container has the image", lambda: subprocess.run(remove, check=False).returncode == 0)
-    docker(ENGINE, "pull", registry.push("app", "two"))
+    docker(services.engine(), "pull", registry.push("app", "two"))
     registry.refusal = UNKNOWN
     user.ok("approve", "last", "gate")
     text = user.call("watch", "last")[1]
@@ -180,7 +184,7 @@ def test_an_image_that_appears_during_a_run_has_one_content(user, registry, use)
     user.ok("submit", user.file(step, gate, *(step | {"name": name, "needs": ["gate"]} for name in "abcd")))
     outcome = until("the first step has ended", lambda: user.ended("", ADMIN).steps["s"].get("outcome"))
     assert "app:latest not found: manifest unknown" in outcome["reason"]
-    for engine, copy in zip(ENGINES, ["one", "two"], strict=True):
+    for engine, copy in zip(engines(), ["one", "two"], strict=True):
         docker(engine, "pull", registry.push("app", copy))
     user.ok("approve", "last", "gate")
     user.call("watch", "last")
@@ -227,7 +231,7 @@ def test_a_stage_that_is_not_built_may_name_a_missing_image(user, registry):
 @pytest.mark.parametrize("copies", [["one", "two"], ["one"]], ids=["each_host", "one_host"])
 def test_a_local_image_has_one_content_and_travels(user, registry, use, copies):
     image = f"{registry.host}/local"
-    for engine, copy in zip(ENGINES, copies, strict=False):
+    for engine, copy in zip(engines(), copies, strict=False):
         commit(engine, image, copy)
     step = showing(user, use, image)
     start_fleet(user)
@@ -272,7 +276,7 @@ def test_rows_wait_for_a_registry_that_answers_429(user, registry, images):
 @pytest.mark.parametrize("use", USES)
 def test_a_step_waits_for_a_registry_that_answers_429(user, registry, use):
     step = showing(user, use, registry.push("app", "one"))
-    start_fleet(user, [ENGINE])
+    start_fleet(user, hosts=1)
     registry.refusal = PLAIN_429
     user.ok("submit", user.file(step))
     run = wait_out_the_limit(user, registry)
@@ -281,7 +285,7 @@ def test_a_step_waits_for_a_registry_that_answers_429(user, registry, use):
 
 def test_an_image_that_one_host_has_needs_no_wait_during_429(user, registry):
     image = registry.push("app", "one")
-    docker(ENGINES[1], "pull", image)
+    docker(services.engine(2), "pull", image)
     start_fleet(user)
     registry.refusal = DOCKER_HUB_429
     user.run(*(showing(user, "image", image) | {"name": name} for name in "abcd"))
@@ -292,7 +296,7 @@ def test_an_image_that_one_host_has_needs_no_wait_during_429(user, registry):
 
 def test_a_service_waits_on_the_host_that_lacks_its_image(user, registry):
     image = registry.push("app", "one")
-    docker(ENGINES[1], "pull", image)
+    docker(services.engine(2), "pull", image)
     start_fleet(user)
     registry.refusal = DOCKER_HUB_429
     user.ok("submit", user.file(*(showing(user, "service", image) | {"name": name} for name in "abcd")))

@@ -8,9 +8,11 @@ import threading
 from contextlib import contextmanager
 
 import pytest
-from disks import SCRIPTS, as_root, own_host
-from harness import ADMIN, TIMEOUT_S, until
-from registry import compressed, digest, layer, running_registry, small_layer
+
+from tests.harness import ADMIN, TIMEOUT_S, as_root, until
+
+from .disks import SCRIPTS, own_host
+from .registry import compressed, digest, layer, running_registry, small_layer
 
 SHARED_BLOB = digest(compressed(layer("shared"))).removeprefix("sha256:")
 # Trixie's Engine runs an image that lacks a blob, and sid's hides its configuration.

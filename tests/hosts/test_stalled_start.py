@@ -3,8 +3,10 @@
 import shutil
 
 import pytest
-from disks import own_host
-from harness import until
+
+from tests.harness import until
+
+from .disks import own_host
 
 # Opens and closes the FIFO of a container's standard error before the shim does. The Engine takes that for the end of
 # the stream, and closes its side. The last argument is the container's id.

@@ -4,9 +4,11 @@ import json
 import shutil
 
 import pytest
-from bash_image import image_with_bash
-from disks import own_host
-from harness import ADMIN, BUSYBOX, ENGINE, TIMEOUT_S, Longshore
+
+from tests.harness import ADMIN, BUSYBOX, TIMEOUT_S, Longshore, services
+
+from .bash_image import image_with_bash
+from .disks import own_host
 
 # Starts dockerd where it sees none of the cgroups in the file `hidden`. Cgroup v1 has a mount for each controller, and
 # v2 a list of them. The test's disk is shared with the new namespace, because containerd needs the mounts of dockerd.
@@ -74,7 +76,7 @@ def test_doctor_names_each_limit(host):
     found = checks(host.engine)
     assert [it["found"].split("`")[1] for it in found] == list(LIMITS)
     assert all(it["state"] == "warning" and it["mend"] for it in found)
-    assert [it["state"] for it in checks(ENGINE)] == ["ok"]
+    assert [it["state"] for it in checks(services.engine())] == ["ok"]
 
 
 def test_the_fleet_tries_another_host(host):

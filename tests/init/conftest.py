@@ -1,4 +1,4 @@
-"""The package index, the images, and a user with a project. `scripts/test-init.sh` sets the variables."""
+"""The package index, the images, and a user with a project."""
 
 import functools
 import json
@@ -9,11 +9,13 @@ import sys
 import tempfile
 from pathlib import Path
 
-import indexes
 import pytest
-from harness import ENGINE, Ended, Longshore, docker, host_image
-from network import World
-from releases import JAVA_OPTIONS
+
+from tests.harness import Ended, Longshore, docker, host_image, services
+from tests.security.network import World
+
+from . import indexes
+from .releases import JAVA_OPTIONS
 
 PORT = 8080
 # The index's address for steps with `network: internet`.
@@ -45,6 +47,7 @@ def pytest_addoption(parser):
 @pytest.fixture(scope="session")
 def world(tmp_path_factory):
     """The network of tests/security with our index, which is also plugged into the Docker Engine's bridge."""
+    services.start("docker-1")
     own = World(tmp_path_factory.mktemp("world"))
     (bridge,) = json.loads(subprocess.check_output(["ip", "-json", "address", "show", "type", "bridge"]))
     address = bridge["addr_info"][0]["local"].removesuffix(".1") + ".2"
@@ -136,7 +139,7 @@ class User(Longshore):
             self.git("clone", "--quiet", "--no-hardlinks", ".", clone)
             subprocess.run(["chown", "-hR", "1000:1000", clone], check=True)
             flags = ["--rm", host, "--user=tester", "--env=CI=true", f"--volume={clone}:/src", "--workdir=/src"]
-            command = ["docker", "--host", ENGINE, "run", *flags, image, "sh", "-ec", commands]
+            command = ["docker", "--host", services.engine(), "run", *flags, image, "sh", "-ec", commands]
             done = subprocess.run(command, check=False, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
         self.docker_output = done.stdout.decode(errors="replace")
         assert done.returncode != 125, self.docker_output  # Docker's own failure

@@ -12,11 +12,12 @@ import zipfile
 from collections import defaultdict
 from pathlib import Path
 
-from packages import put, tgz
+from tests.harness import CACHE
+from tests.security.packages import put, tgz
 
 TAXES = {"1.0.0": 20, "1.1.0": 25}
 # Released packages, such as pytest and pnpm. The short form of the suite has none.
-DOWNLOADS = Path(os.environ["LONGSHORE_TEST_CACHE"]) / "init-packages"
+DOWNLOADS = CACHE / "init-packages"
 # The real projects, and the caches that hold their dependencies.
 REAL = DOWNLOADS.with_name("init-projects")
 

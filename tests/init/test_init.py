@@ -2,8 +2,9 @@
 
 import json
 
-import projects
 import pytest
+
+from . import projects
 
 LANGUAGES = [
     pytest.param(projects.NPM, id="npm", marks=pytest.mark.short),

@@ -1,17 +1,17 @@
 """Breaks real projects in every way. Each verdict must equal that of the project's own commands in plain Docker."""
 
-import os
 import re
 import shutil
 from functools import partial
-from random import Random, randrange
+from random import Random
 
-import edits
 import pytest
-from indexes import REAL
-from releases import PROJECTS
 
-SEED = int(os.environ.get("SEED") or randrange(2**32))
+from tests.harness import SEED
+
+from . import edits
+from .indexes import REAL
+from .releases import PROJECTS
 
 # After a change to one of these files, dependencies may be downloaded again.
 MANIFESTS = r"(pyproject|Cargo)\.toml|setup\.(py|cfg)|tox\.ini|requirements|package\.json"
@@ -59,7 +59,6 @@ class Comparison:
 
 @pytest.mark.parametrize("project", PROJECTS, ids=lambda project: project.name)
 def test_each_verdict_equals_that_of_plain_docker(user, project, request):
-    print(f"SEED={SEED}")
     random = Random(f"{SEED} {project.name}")
     first, second = (REAL / "sources" / project.name / release for release in project.releases)
     shutil.copytree(first, user.home)
@@ -86,5 +85,5 @@ def test_each_verdict_equals_that_of_plain_docker(user, project, request):
     for what, name, edit in edits.others(project, files, second, random):
         comparison.compare(what, comparison.commit(edit), name and not re.search(MANIFESTS, name))
 
-    assert not comparison.differences, f"SEED={SEED}"
+    assert not comparison.differences
     assert False in comparison.verdicts

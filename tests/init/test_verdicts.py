@@ -2,8 +2,9 @@
 
 import json
 
-import projects
 import pytest
+
+from . import projects
 
 
 def start(user, project):

@@ -1,9 +1,10 @@
-"""One Gitea and one fleet for most tests. `scripts/test-runners.sh` sets the variables."""
+"""One Gitea and one fleet for most tests."""
 
 import pytest
-from gitea import until
-from harness import host_image
-from workflows import App, RunnerFleet, add_address, containers, start_gitea
+
+from tests.harness import host_image, until
+
+from .workflows import App, RunnerFleet, add_address, containers, start_gitea
 
 
 @pytest.fixture(scope="session", autouse=True)

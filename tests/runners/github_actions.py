@@ -9,8 +9,10 @@ import threading
 import uuid
 from urllib.parse import urlsplit
 
-from github import GitHub, Handler, example
-from workflows import ACTION, CACHE, HOST
+from tests.forge.github import GitHub, Handler, example
+from tests.harness import CACHE
+
+from .workflows import ACTION, HOST
 
 ACTION_COMMIT = "a" * 40
 PROGRAM = CACHE / "github-runner.tar.gz"

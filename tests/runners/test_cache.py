@@ -5,8 +5,10 @@ import random
 import re
 
 import pytest
-from gitea import until
-from workflows import App, Files, RunnerFleet, action, job, notes, restores, saves, workflow
+
+from tests.harness import SEED, until
+
+from .workflows import App, Files, RunnerFleet, action, job, notes, restores, saves, workflow
 
 # Without this variable, the client speaks the first version of the protocol.
 V1 = {"env": {"ACTIONS_CACHE_SERVICE_V2": ""}}
@@ -146,9 +148,7 @@ def test_the_least_recently_used_entry_makes_room(fleet, app):
 
 
 def test_random_saves_and_restores_have_the_results_of_giteas_runner_alone(gitea, fleet, app, tmp_path):
-    seed = os.environ.get("SEED") or str(random.randrange(10**6))
-    print(f"SEED={seed}")
-    dice = random.Random(seed)
+    dice = random.Random(SEED)
     keys = ["a", "a-1", "a-2", "a-1.x", "A", "b+&=?/é"]
     jobs = {}
     for number in range(3):

@@ -6,10 +6,11 @@ import shutil
 
 import pytest
 import requests
-from gitea import until
-from harness import ADMIN, BUSYBOX, docker, host_image
 from playwright.sync_api import sync_playwright
-from workflows import HOST, IMAGE, App, Files, action, containers, job, workflow
+
+from tests.harness import ADMIN, BUSYBOX, docker, host_image, until
+
+from .workflows import HOST, IMAGE, App, Files, action, containers, job, workflow
 
 
 def outcomes(fleet, app):

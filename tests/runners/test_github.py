@@ -1,9 +1,12 @@
 """GitHub's real runner against a mock, which checks our requests by GitHub's published description of its API."""
 
 import pytest
-from gitea import Clone, until
-from github import APP_ID, TOKEN
-from github_actions import ACTION_COMMIT, GitHubActions
+
+from tests.forge.gitea import Clone
+from tests.forge.github import APP_ID, TOKEN
+from tests.harness import until
+
+from .github_actions import ACTION_COMMIT, GitHubActions
 
 
 @pytest.fixture

@@ -1,22 +1,24 @@
 """Jobs on two hosts, while everything is killed."""
 
 import collections
-import os
 import random
 import subprocess
 
 import pytest
-from gitea import until
-from harness import ENGINE
-from workflows import IMAGE, App, containers, job, workflow
 
-ENGINES = {"near": ENGINE, "far": os.environ["LONGSHORE_TEST_DOCKER_2"]}
+from tests.harness import SEED, services, until
+
+from .workflows import IMAGE, App, containers, job, workflow
+
+HOSTS = {"near": 1, "far": 2}  # the number of each worker's Engine
 
 
 @pytest.fixture(scope="module", autouse=True)
 def second_host(fleet):
-    subprocess.run(f"docker -H {ENGINE} save {IMAGE} | docker -H {ENGINES['far']} load", shell=True, check=True)
-    fleet.start_worker("far", ENGINES["far"])
+    subprocess.run(
+        f"docker -H {services.engine()} save {IMAGE} | docker -H {services.engine(2)} load", shell=True, check=True
+    )
+    fleet.start_worker("far", services.engine(2))
 
 
 def test_warm_directories_travel(fleet, app):
@@ -34,9 +36,7 @@ def test_warm_directories_travel(fleet, app):
 
 
 def test_no_job_stays_queued_and_nothing_is_left(gitea, fleet, tmp_path):
-    seed = os.environ.get("SEED") or str(random.randrange(10**6))
-    print(f"SEED={seed}")
-    dice = random.Random(seed)
+    dice = random.Random(SEED)
     fleet.relay.targets = lambda: dice.choice([[], [fleet.url]])
     apps = [App(gitea, tmp_path, gitea.user("owner")) for _ in range(5)]
     for app in apps:
@@ -51,17 +51,17 @@ def test_no_job_stays_queued_and_nothing_is_left(gitea, fleet, tmp_path):
 
     for number, victim in enumerate(dice.sample([fleet.leader, fleet.leader, gitea, gitea, "near", "far"], 6), 1):
         await_ended(12 * number)
-        if victim in ENGINES:
+        if victim in HOSTS:
             fleet.workers[victim].kill()
             fleet.workers[victim].wait()
-            fleet.start_worker(victim, ENGINES[victim])
+            fleet.start_worker(victim, services.engine(HOSTS[victim]))
         else:
             victim.kill()
             victim.start()
     await_ended(100)
     fleet.await_rest()
     until("no runner is left", lambda: not any(app.runners() for app in apps))
-    until("no container is left", lambda: not any(map(containers, ENGINES.values())))
+    until("no container is left", lambda: not any(containers(services.engine(it)) for it in HOSTS.values()))
 
     conclusions = collections.Counter(it["conclusion"] for app in apps for it in app.jobs())
     runs = [fleet.settled(run["run"]) for app in apps for run in fleet.runs(app.view) if run["outcome"] == "passed"]

@@ -1,8 +1,10 @@
 """Steps on Gitea without Docker, which the sandbox's agent executes."""
 
 import pytest
-from harness import docker
-from workflows import IMAGE, action, job, notes, restores, saves, workflow
+
+from tests.harness import docker
+
+from .workflows import IMAGE, action, job, notes, restores, saves, workflow
 
 
 @pytest.mark.short

@@ -7,7 +7,8 @@ import json
 import tarfile
 
 import pytest
-from workflows import App, Files, action, job, notes, workflow
+
+from .workflows import App, Files, action, job, notes, workflow
 
 KEPT = "~/.npm/_cacache/content-v2 ~/own"
 # Their tools trust what they find there by its name or its age.

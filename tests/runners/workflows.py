@@ -2,22 +2,20 @@
 
 import functools
 import json
-import os
 import re
 import subprocess
 import threading
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
-from pathlib import Path
 
 import requests
-from fleet import Coordinator, Fleet
-from gitea import PASSWORD, Gitea, Repository, until
-from harness import ADMIN, ENGINE, docker
-from relay import Relay
+
+from tests.forge.fleet import Coordinator, Fleet
+from tests.forge.gitea import PASSWORD, Gitea, Repository
+from tests.forge.relay import Relay
+from tests.harness import ADMIN, CACHE, docker, services, until
 
 # An address of this network namespace's loopback. In a sandbox, 127.0.0.1 would be the sandbox itself.
 HOST = "192.0.2.1"
-CACHE = Path(os.environ["LONGSHORE_TEST_CACHE"])
 IMAGE = "longshore-test/runner:latest"
 LABEL = {"image": IMAGE, "memory": "1GiB", "network": {"allow": [HOST]}}
 ACTION = {
@@ -41,7 +39,7 @@ def add_address():
     subprocess.run(["ip", "address", "replace", f"{HOST}/32", "dev", "lo"], check=True)
 
 
-def containers(engine=ENGINE):
+def containers(engine=None):
     """All but those in which a worker keeps its networks ready."""
     return [it for it in docker("ps", "--all", "--format", "{{.Names}}", engine=engine).split() if ".net." not in it]
 
@@ -172,7 +170,8 @@ class RunnerFleet(Fleet):
         runners = {"gitea": str(CACHE / "bin/gitea-runner"), "labels": labels} | (settings or {})
         self.ok("policy", "set", "-", stdin=json.dumps({"pools": {}, "runners": runners}))
 
-    def start_worker(self, name="near", engine=ENGINE, memory="5GiB"):
+    def start_worker(self, name="near", engine=None, memory="5GiB"):
+        engine = engine or services.engine()
         flags = ["--docker", engine, "--host-memory", memory, "--network-allow", HOST, "--allow-privileged"]
         self.workers[name] = self.worker(ADMIN, *flags, state=name)
         return self

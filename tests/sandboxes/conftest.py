@@ -1,85 +1,16 @@
-"""Fleets that serve sandboxes, with E2B's SDK pointed at them. `scripts/test-sandboxes.sh` sets the variables."""
-
-import os
-import uuid
+"""Fleets that serve sandboxes, with E2B's SDK pointed at them."""
 
 import pytest
-import requests
-from e2b import Sandbox, Template
-from harness import ADMIN, ENGINE, TIMEOUT_S, Longshore, docker
+from e2b import Sandbox
 
-BASE = "longshore-test/sandbox:latest"
-SECOND_ENGINE = os.environ["LONGSHORE_TEST_DOCKER_2"]
+from tests.harness import docker, host_image, services
 
-
-def containers(name):
-    """The containers on the first Docker Engine whose names contain `name`."""
-    return docker("ps", "--all", "--quiet", "--filter", f"name={name}").split()
+from .fleet import BASE, Fleet, second_engine
 
 
-def out(sandbox, command, **how):
-    return sandbox.commands.run(command, **how).stdout.strip()
-
-
-def build(template, **how):
-    """Builds a template under a new name, and returns that name."""
-    name = uuid.uuid4().hex
-    Template.build(template, name, on_build_logs=print, **how)
-    return name
-
-
-def docker_build(directory):
-    """Returns the name of the image."""
-    image = f"longshore-test/oracle:{uuid.uuid4().hex}"
-    docker("build", "--network", "none", "--tag", image, directory)
-    return image
-
-
-def inside(sandbox, method, path, headers=None, **rest):
-    """Sends a raw HTTP request to a sandbox, for operations that some or all SDK versions lack."""
-    own = {"E2b-Sandbox-Id": sandbox.sandbox_id, "X-Access-Token": sandbox._envd_access_token}
-    url = os.environ["E2B_SANDBOX_URL"] + path
-    return requests.request(method, url, headers=own | (headers or {}), timeout=TIMEOUT_S, **rest)
-
-
-def api(method, path, **rest):
-    key = {"X-API-Key": os.environ["E2B_API_KEY"]}
-    return requests.request(method, os.environ["E2B_API_URL"] + path, headers=key, timeout=TIMEOUT_S, **rest)
-
-
-class Fleet(Longshore):
-    """A coordinator and its workers. Each can be killed, and comes back with its address and state."""
-
-    def __init__(self, home, *flags, **variables):
-        super().__init__(home)
-        self.env |= variables
-        self.flags, self.workers = ["--sandbox-image", BASE, *flags], {}
-        self.start_coordinator()
-
-    def start_coordinator(self):
-        self.coordinator(*self.flags, listen=self.url.removeprefix("http://") or "127.0.0.1:0")
-        self.leader = self.processes[-1]
-
-    def start_worker(self, name="w", *flags):
-        self.workers[name] = self.worker(ADMIN, *flags, state=name)
-        return self
-
-    def use(self, monkeypatch, token=ADMIN):
-        """Points the SDK at this fleet, as `eval "$(longshore sandbox env)"` does."""
-        for name, value in self.json("sandbox", "env", token=token)[0].items():
-            if name.startswith("E2B_"):
-                monkeypatch.setenv(name, value)
-        return self
-
-    def last_container(self):
-        """Part of the newest sandbox's container name."""
-        return self.last_sandbox()["steps"][0]["execution"].replace("-", "")
-
-    def hosts_of_sandboxes(self):
-        """How many different workers have run the most recent sandboxes."""
-        runs = [run["run"] for run in self.sandbox_runs() if run["name"] == "sandbox"]
-        steps = [self.json("show", run, token=ADMIN)[0]["steps"][0] for run in runs]
-        return len({step["attempts"][-1]["worker"] for step in steps})
+@pytest.fixture(scope="session", autouse=True)
+def base_image():
+    assert host_image("sandbox") == BASE
 
 
 @pytest.fixture(scope="session")
@@ -114,8 +45,8 @@ def two_hosts(new_fleet):
     # The public image runs as root.
     docker("build", "--tag", "python:3.11-slim", fleet.write("slim", {"Dockerfile": f"FROM {BASE}\nUSER root"}))
     docker("save", "--output", fleet.home / "slim.tar", "python:3.11-slim")
-    docker("load", "--input", fleet.home / "slim.tar", engine=SECOND_ENGINE)
-    for name, engine in [("near", ENGINE), ("far", SECOND_ENGINE)]:
+    docker("load", "--input", fleet.home / "slim.tar", engine=second_engine())
+    for name, engine in [("near", services.engine()), ("far", second_engine())]:
         fleet.start_worker(name, "--docker", engine, "--host-memory", "4GiB")
     return fleet
 

@@ -4,8 +4,10 @@ import subprocess
 import sys
 
 import pytest
-from conftest import BASE
-from harness import ADMIN, Longshore
+
+from tests.harness import ADMIN, Longshore
+
+from .fleet import BASE
 
 
 @pytest.mark.short

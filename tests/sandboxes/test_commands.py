@@ -4,9 +4,11 @@ import itertools
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from conftest import inside, out
 from e2b import CommandExitException, PtySize, SandboxException, TimeoutException
-from harness import until
+
+from tests.harness import until
+
+from .fleet import inside, out
 
 # A command whose child processes leave its process group, leave its session, or are orphaned.
 TREE = "sleep 601 & setsid sleep 602 & (sleep 603 &); echo started; sleep 604"

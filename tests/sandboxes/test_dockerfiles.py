@@ -2,8 +2,11 @@
 Dockerfiles."""
 
 import pytest
-from conftest import BASE, build, docker, docker_build, out
 from e2b import BuildException, Template, wait_for_port, wait_for_process, wait_for_url
+
+from tests.harness import docker
+
+from .fleet import BASE, build, docker_build, out
 
 # Like a slim image from a registry: no user 1000, few tools, and a profile that replaces PATH.
 SLIM = f"""FROM {BASE}

@@ -1,13 +1,14 @@
 """Kills parts of the fleet while a command is running in a sandbox."""
 
-import os
 import signal
 import subprocess
 
 import pytest
-from conftest import containers, out
 from e2b import Sandbox, SandboxException
-from harness import ADMIN, ENGINE, ROOT, TIMEOUT_S, until
+
+from tests.harness import ADMIN, TIMEOUT_S, services, until
+
+from .fleet import containers, out
 
 # This command records each of its starts in a file. It prints, waits for a line of input, and prints again.
 COMMAND = "echo ran >>starts; seq 1000; read _; seq 1001 2000"
@@ -28,8 +29,8 @@ def restart_worker(how):
 
 
 def restart_broker(_):
-    for verb in ["kill", "start"]:
-        subprocess.run([ROOT / "scripts/services.sh", verb, os.environ["LONGSHORE_TEST_DIR"], "rabbitmq"], check=True)
+    services.kill("rabbitmq")
+    services.restart("rabbitmq")
 
 
 def lose_the_lease(fleet):
@@ -99,7 +100,7 @@ def test_a_sandbox_whose_container_is_lost_blames_the_fleet_and_is_not_made_agai
     box = Sandbox.create()
     [container] = containers(fleet.last_container())
     command = box.commands.run("sleep 600", background=True, timeout=0)
-    subprocess.run(["docker", "--host", ENGINE, "rm", "--force", container], check=True)
+    subprocess.run(["docker", "--host", services.engine(), "rm", "--force", container], check=True)
 
     for call in [command.wait, lambda: box.commands.run("true")]:
         with pytest.raises(SandboxException, match="the fleet's fault"):

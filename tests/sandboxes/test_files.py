@@ -6,10 +6,12 @@ import random
 
 import pytest
 import requests
-from conftest import inside, out
 from e2b import FileType, NotFoundException, SandboxException
 from e2b.sandbox.signature import get_signature
-from harness import TIMEOUT_S, until
+
+from tests.harness import TIMEOUT_S, until
+
+from .fleet import inside, out
 
 
 @pytest.mark.short

@@ -5,7 +5,6 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import requests
-from conftest import BASE, SECOND_ENGINE, api, build, containers, docker, out
 from e2b import (
     AuthenticationException,
     NotFoundException,
@@ -16,7 +15,10 @@ from e2b import (
     Template,
     TimeoutException,
 )
-from harness import ADMIN, TIMEOUT_S, until
+
+from tests.harness import ADMIN, TIMEOUT_S, docker, until
+
+from .fleet import BASE, api, build, containers, out, second_engine
 
 
 @pytest.mark.short
@@ -85,7 +87,7 @@ def test_a_paused_sandbox_keeps_its_processes_on_a_host_that_is_too_small_for_wh
     fleet = new_fleet().start_worker("small", "--host-memory", "600MiB")
     first = Sandbox.create()
     first.pause()
-    fleet.start_worker("large", "--docker", SECOND_ENGINE, "--host-memory", "1100MiB")
+    fleet.start_worker("large", "--docker", second_engine(), "--host-memory", "1100MiB")
     Template.build(Template().from_image(BASE), "large", memory_mb=1024, cpu_count=1)
     second = Sandbox.create("large")
     second.pause()
@@ -105,7 +107,7 @@ def test_a_fork_goes_to_the_host_that_has_room(new_fleet):
     fleet = new_fleet().start_worker("w", "--host-memory", "600MiB")
     box = Sandbox.create()
     box.files.write("kept", "yes")
-    fleet.start_worker("far", "--docker", SECOND_ENGINE)
+    fleet.start_worker("far", "--docker", second_engine())
 
     [answer] = api("POST", f"/sandboxes/{box.sandbox_id}/fork").json()
     fork = Sandbox.connect(answer["sandbox"]["sandboxID"])

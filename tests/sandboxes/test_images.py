@@ -8,9 +8,11 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 import requests
-from conftest import BASE, SECOND_ENGINE, build, out
 from e2b import RateLimitException, Sandbox, Template
-from harness import ADMIN, BUSYBOX, TIMEOUT_S, docker
+
+from tests.harness import ADMIN, BUSYBOX, TIMEOUT_S, docker
+
+from .fleet import BASE, build, out, second_engine
 
 
 def publish(fleet, name, base=BASE, script="true"):
@@ -81,7 +83,7 @@ def test_a_long_pull_is_no_timeout(new_fleet):
 
 
 def test_rows_run_in_their_images_and_a_missing_image_costs_only_its_row(new_fleet):
-    fleet = new_fleet().start_worker().start_worker("far", "--docker", SECOND_ENGINE)
+    fleet = new_fleet().start_worker().start_worker("far", "--docker", second_engine())
     repository = f"127.0.0.1:{fleet.registry()}/task"
     rows = [f"{tag},{publish(fleet, f'{repository}:{tag}', BUSYBOX)}" for tag in "abcd"]
     fleet.write(".", {"rows.csv": "\n".join(["tag,version", *rows * 3, "missing,none"])})

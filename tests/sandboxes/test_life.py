@@ -1,9 +1,11 @@
 """Tests a sandbox's life cycle, from its creation to its end."""
 
 import pytest
-from conftest import api, inside, out
 from e2b import Sandbox, SandboxException, SandboxQuery
-from harness import BUSYBOX, until
+
+from tests.harness import BUSYBOX, until
+
+from .fleet import api, inside, out
 
 # A server that identifies itself in its responses, and prints one line once it is listening.
 SERVER = """python -uc '

@@ -1,8 +1,9 @@
 """A sandbox's network. The suite has only a loopback, so the coordinator stands for a host outside."""
 
 import pytest
-from conftest import api, out
 from e2b import Sandbox
+
+from .fleet import api, out
 
 # The worker's resolver reads this name as 127.0.0.1. Python's would too, so the script asks the name server itself.
 HOST = "0x7f000001"

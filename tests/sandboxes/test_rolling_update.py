@@ -6,9 +6,11 @@ import threading
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
-from conftest import out
 from e2b import Sandbox
-from harness import TIMEOUT_S, until
+
+from tests.harness import TIMEOUT_S, until
+
+from .fleet import out
 
 RESTARTS = 20
 # More than a coordinator keeps of an upload.

@@ -5,10 +5,12 @@ import signal
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from conftest import BASE, api, containers, out
 from e2b import Sandbox, SandboxException
-from harness import ADMIN, BUSYBOX, ROOT, docker, until
-from test_network import HOST, LOOK_UP, allow
+
+from tests.harness import ADMIN, BUSYBOX, ROOT, docker, until
+
+from .fleet import BASE, api, containers, out
+from .test_network import HOST, LOOK_UP, allow
 
 IDLE = {"image": BUSYBOX, "command": "sleep 600"}
 

@@ -12,9 +12,11 @@ from contextlib import closing
 import httpx
 import pytest
 import requests
-from conftest import BASE, api, build, containers, docker, inside, out
 from e2b import CommandExitException, RateLimitException, Sandbox, SandboxException, Template
-from harness import TIMEOUT_S, until
+
+from tests.harness import TIMEOUT_S, docker, until
+
+from .fleet import BASE, api, build, containers, inside, out
 
 ALLOCATE = "python -c 'b\"x\" * (200 << 20)'"
 

@@ -1,9 +1,11 @@
 """Tests templates, which are the images that sandboxes start from."""
 
 import pytest
-from conftest import BASE, build, out
 from e2b import BuildException, SandboxException, Template
-from harness import ADMIN
+
+from tests.harness import ADMIN
+
+from .fleet import BASE, build, out
 
 DOCKERFILE = f"""FROM {BASE}
 ENV GREETING="hello there"

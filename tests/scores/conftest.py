@@ -1,11 +1,12 @@
-"""Fixtures that act as a user who evaluates a data set. `scripts/test-scores.sh` sets the variables."""
+"""Fixtures that act as a user who evaluates a data set."""
 
 import json
 import os
 import sys
 
 import pytest
-from harness import ROOT, Longshore
+
+from tests.harness import ROOT, Longshore
 
 PACKAGE = ROOT / "integrations/python"
 sys.path.insert(0, str(PACKAGE))
@@ -41,7 +42,7 @@ def user(tmp_path):
 @pytest.fixture(scope="session")
 def running_up(tmp_path_factory):
     own = Evaluator(tmp_path_factory.mktemp("up"))
-    own.start("http://", "up", "--listen", "127.0.0.1:0", "--slots", 2, "--failed-for", 0, token=None)
+    own.up("--slots", 2, "--failed-for", 0)
     yield own
     own.stop()
 

@@ -1,5 +1,5 @@
 """Writes data files with pandas, pyarrow and `datasets` into the working directory, and prints as JSON what those
-libraries read back. It runs in the environment of requirements-libraries.txt, without a network."""
+libraries read back. It runs in the environment `scores-libraries`, without a network."""
 
 import base64
 import datetime

@@ -1,7 +1,8 @@
 """Generates the odd texts and numbers that models and trainers produce."""
 
-import os
 import random
+
+from tests.harness import SEED
 
 # No piece begins with a low surrogate, because JSON would join it with a high one before it.
 PIECES = ["\ud83d", " \udc00", "\ud800\ud800", "\0", "\\", '"', "\\u004eaN", ':"\\u004eaN"', "NaN", "\r\n", "\u2028"]
@@ -12,9 +13,7 @@ NUMBERS = [float("nan"), float("inf"), float("-inf"), -0.0, 5e-324, 1.7976931348
 
 def odd_rows(count):
     """Each row has a `text`, and a `value` of any JSON type."""
-    seed = int(os.environ.get("SEED") or random.randrange(1 << 32))
-    print(f"SEED={seed}")
-    dice = random.Random(seed)
+    dice = random.Random(SEED)
 
     def text():
         return dice.choice(WORDS) if dice.random() < 0.3 else "".join(dice.choices(PIECES, k=dice.randint(1, 6)))

@@ -6,7 +6,8 @@ import json
 import math
 
 import pytest
-from harness import ADMIN, BUSYBOX, ROOT
+
+from tests.harness import ADMIN, BUSYBOX, ROOT
 
 CHECKSUM = 'echo "sum=md5:$(busybox md5sum <$LONGSHORE_ROW | busybox cut -c-32)" >>$LONGSHORE_OUTPUT'
 

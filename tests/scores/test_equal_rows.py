@@ -1,15 +1,12 @@
 """Each row must get the same verdict as if it ran alone in a new container. The reference is `docker commit` and
 `docker run`."""
 
-import os
 import random
 import shlex
 
 import pytest
-from harness import ADMIN, ENGINE, ROOT, until
-from make_image import image_with_make, shell
 
-OTHER_ENGINE = os.environ["LONGSHORE_TEST_DOCKER_2"]
+from tests.harness import ADMIN, ROOT, SEED, image_with_make, services, shell, until
 
 # `source` is newer than `built` by half a second, which a snapshot does not keep.
 PREPARE = r"""
@@ -36,7 +33,7 @@ PROGRAMS = [
 def image():
     shell("scripts/base-image.sh python longshore-test/python", ROOT)
     name = image_with_make("longshore-test/python")
-    shell(f"docker save {name} | DOCKER_HOST={OTHER_ENGINE} docker load", ROOT)
+    shell(f"docker save {name} | DOCKER_HOST={services.engine(2)} docker load", ROOT)
     return name
 
 
@@ -54,20 +51,20 @@ def alone(image):
 @pytest.mark.parametrize("hosts", [1, 2])
 @pytest.mark.parametrize("slots", [1, 4])
 def test_a_row_ends_as_it_does_alone(user, image, alone, slots, hosts, cache, killed):
-    seed = int(os.environ.get("SEED") or random.randrange(1 << 32))
-    print(f"SEED={seed}")
     rows = [{"id": n, "program": program} for n, program in enumerate(PROGRAMS * 2 + [RENAME] * 4)]
     user.env["LONGSHORE_TOKEN"] = ADMIN
     [coordinator] = user.coordinator().processes
 
     def start(host):
-        return user.worker(ADMIN, "--slots", slots, "--docker", [ENGINE, OTHER_ENGINE][host], state=f"worker{host}")
+        return user.worker(
+            ADMIN, "--slots", slots, "--docker", [services.engine(), services.engine(2)][host], state=f"worker{host}"
+        )
 
     workers = [start(host) for host in range(hosts)]
     prepare = {"name": "prepare", "image": image, "cache": cache, "run": PREPARE}
     step = {"from": "prepare", "workdir": "/w", "cache": cache, "command": ["sh", "-ec", "${{ row.program }}"]}
     for is_first in [True, False] if cache else [True]:
-        random.Random(seed).shuffle(rows)
+        random.Random(SEED).shuffle(rows)
         user.ok("submit", user.file(prepare, step | user.rows(rows, key="id")))
         if killed != "nobody" and is_first:
             until("a row has its result", lambda: '"verdict"' in user.ok("results", "--format", "jsonl"))

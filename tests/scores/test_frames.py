@@ -9,11 +9,12 @@ import numpy as np
 import pandas as pd
 import pyarrow as pa
 import pytest
-from harness import BUSYBOX
-from odd_values import odd_rows
 from pandas.testing import assert_frame_equal, assert_index_equal
 
 import longshore
+from tests.harness import BUSYBOX
+
+from .odd_values import odd_rows
 
 
 def received(rows, **options):

@@ -3,18 +3,17 @@ those libraries do."""
 
 import json
 import os
-import random
 import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
-from harness import ADMIN, AS_ROOT
+
+from tests.harness import ADMIN, AS_ROOT, SEED
 
 FILES = [f"{name}.parquet" for name in ["snappy", "zstd", "gzip", "brotli", "lz4", "none", "batches", "spark", "frame"]]
 FILES += ["indexed.parquet", "partitions", "frame.json", "shuffled.json", "frame.csv", "answers.csv", "shards", "lines"]
-SEED = int(os.environ.get("SEED") or random.randrange(1 << 32))
 
 
 @pytest.fixture(scope="module")
@@ -29,7 +28,6 @@ def written(tmp_path_factory):
 @pytest.fixture
 def expected(user, written):
     """Puts the data files into the user's directory `data`."""
-    print("SEED", SEED)
     folder, read_back = written
     shutil.copytree(folder, user.home / "data")
     return read_back

@@ -8,9 +8,9 @@ import uuid
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
-from harness import ADMIN, BUSYBOX, TIMEOUT_S, docker, until
 
 import longshore
+from tests.harness import ADMIN, BUSYBOX, SEED, TIMEOUT_S, docker, until
 
 pytestmark = pytest.mark.short
 
@@ -102,9 +102,7 @@ def pass_at_2(tasks):
 
 
 def test_each_rate_comes_with_the_rates_that_missing_rows_allow(up):
-    seed = int(os.environ.get("SEED") or random.randrange(2**32))
-    print(f"SEED={seed}")
-    tasks = [["passed", "failed", "infra"], *(random.Random(seed + n).choices(list(PROGRAMS), k=3) for n in range(3))]
+    tasks = [["passed", "failed", "infra"], *(random.Random(SEED + n).choices(list(PROGRAMS), k=3) for n in range(3))]
     rows = [{"task": n, "program": PROGRAMS[verdict]} for n, task in enumerate(tasks) for verdict in task]
     run = up.run(up.rows(rows, key="task", samples=True) | {"command": ["${{ row.program }}"]})
 

@@ -7,11 +7,10 @@ import signal
 
 import nbformat
 import pytest
-from harness import BUSYBOX, ROOT, TIMEOUT_S
-from make_image import shell
 from nbclient import NotebookClient
 
 import longshore
+from tests.harness import BUSYBOX, ROOT, TIMEOUT_S, shell
 
 FOLDER = ROOT / "examples/notebook"
 

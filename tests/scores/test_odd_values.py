@@ -12,10 +12,11 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 import pytest
-from harness import BUSYBOX
-from odd_values import odd_rows
 
 import longshore
+from tests.harness import BUSYBOX
+
+from .odd_values import odd_rows
 
 COPY_ROW = {"command": 'cp "$LONGSHORE_ROW" /row', "outputs": ["/row"], "image": BUSYBOX}
 

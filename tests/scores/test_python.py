@@ -17,11 +17,11 @@ from pathlib import Path
 import anyio
 import httpx
 import pytest
-from harness import ADMIN, BUSYBOX, TIMEOUT_S, until
 from longshore.runs import sources
 
 import longshore
 from longshore import coordinator
+from tests.harness import ADMIN, BUSYBOX, TIMEOUT_S, until
 
 COPY_ROW = {"command": 'cat "$LONGSHORE_ROW"', "image": BUSYBOX}
 BLOCK_SECOND = "if [ $LONGSHORE_ROW_KEY = 2 ]; then mkfifo /never; cat /never; fi"

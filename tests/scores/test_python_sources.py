@@ -1,20 +1,17 @@
 """The Python package and the command line give a step the same files, whatever Git's history says of an ignore file."""
 
-import os
 import re
 import tarfile
 import warnings
-from random import Random, randrange
+from random import Random
 
 import pytest
-from harness import BUSYBOX
 from longshore.runs.copied_lines import HEADER
 from longshore.runs.sources import add_source
-from make_image import shell
 
 import longshore
+from tests.harness import BUSYBOX, SEED, shell
 
-SEED = int(os.environ.get("SEED") or randrange(2**32))
 NAMES = ["lib/a", "lib/b.o", "lib/sub/key", "test/lib/b", "test/key", "key", "c.o", ".env", "é", "test/é.o"]
 RULES = ["lib/", "/lib", "key", "*.o", "!b.o", "test", "test/*", "!lib", ".*", "?", "??", "sub", "**/lib/*"]
 RULES += ["[[:alpha:]].o", "lib[!x]a", "*.[![:digit:]]"]
@@ -60,7 +57,6 @@ def named_files(texts):
 
 @pytest.mark.short
 def test_generated_histories_give_the_files_and_the_warnings_of_the_command_line(up):
-    print(f"SEED={SEED}")
     tree = up.write("tree", {"narrowed/test/lib/b": "", "narrowed/lib/built": "", "narrowed/.gitignore": "lib/\n"})
     (tree / "narrowed/.longshoreignore").write_text(f"{HEADER}\nlib/\n")
     shell(f"git init --quiet; {COMMIT}; echo /lib/ >.gitignore; {COMMIT}", tree / "narrowed")

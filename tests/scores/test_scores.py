@@ -5,7 +5,8 @@ import json
 import subprocess
 
 import pytest
-from harness import TIMEOUT_S, docker, until
+
+from tests.harness import TIMEOUT_S, docker, until
 
 pytestmark = pytest.mark.short
 

@@ -3,10 +3,12 @@
 A test's docstring is its line of the table: the claim, ` | `, and what is tried.
 """
 
-import packages
 import pytest
-from harness import Longshore, host_image
-from network import World
+
+from tests.harness import Longshore, host_image
+
+from . import packages
+from .network import World
 
 
 @pytest.fixture

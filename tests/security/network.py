@@ -6,8 +6,9 @@ import subprocess
 import sys
 from pathlib import Path
 
-import packages
-from harness import AS_ROOT, certificate
+from tests.harness import AS_ROOT, certificate
+
+from . import packages
 
 HOST, PUBLIC, PRIVATE = "11.0.0.1", "11.0.0.2", "10.9.0.2"
 NAMES = f"""

@@ -11,7 +11,8 @@ import time
 
 import pytest
 import requests
-from harness import ADMIN, TIMEOUT_S, certificate, until
+
+from tests.harness import ADMIN, TIMEOUT_S, certificate, until
 
 
 def with_tls(longshore, hosts):

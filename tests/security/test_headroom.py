@@ -6,7 +6,8 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from harness import ADMIN, AS_ROOT, BUSYBOX, ENGINE
+
+from tests.harness import ADMIN, AS_ROOT, BUSYBOX, services
 
 
 def step(name, asks_mib, uses_mib):
@@ -19,7 +20,7 @@ def small_host(longshore):
     """Gives all containers of the suite's own Engine 200 MiB together."""
     longshore.run({"run": "true"})  # creates the cgroup
     with socket.socket(socket.AF_UNIX) as engine:
-        engine.connect(ENGINE.removeprefix("unix://"))
+        engine.connect(services.engine().removeprefix("unix://"))
         pid, _, _ = struct.unpack("3i", engine.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))
     words = Path(f"/proc/{pid}/cmdline").read_text().split("\0")
     group = words[words.index("--cgroup-parent") + 1]

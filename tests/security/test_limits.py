@@ -5,7 +5,8 @@ import json
 import subprocess
 
 import pytest
-from harness import AS_ROOT, ENGINE
+
+from tests.harness import AS_ROOT, services
 
 LIMITS = "memory=64MiB,cpus=0.5,pids=32,disk=32MiB"
 FILL = "for i in $(seq 40); do head -c 8000000 /dev/zero >>{}; sleep 0.05; done"
@@ -127,7 +128,14 @@ def test_without_a_setting_a_step_is_ended_when_it_has_filled_a_disk(longshore):
     """Steps cannot starve their host | no setting: a step fills a disk of 400 MB that has its cache"""
 
     def engine(path, *more):
-        curl = ["curl", "-fsS", "--unix-socket", ENGINE.removeprefix("unix://"), "-H", "Content-Type: application/json"]
+        curl = [
+            "curl",
+            "-fsS",
+            "--unix-socket",
+            services.engine().removeprefix("unix://"),
+            "-H",
+            "Content-Type: application/json",
+        ]
         return subprocess.check_output([*curl, *more, f"http://engine/volumes{path}"], text=True)
 
     def volumes():

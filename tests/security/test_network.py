@@ -4,7 +4,8 @@ import json
 import subprocess
 
 import pytest
-from network import GET, PRIVATE, PUBLIC
+
+from .network import GET, PRIVATE, PUBLIC
 
 FETCHES = {
     "pip": "pip install -q --cert /ca/ca.pem -i https://packages.test/simple tiny && python -m tiny",

@@ -3,7 +3,8 @@
 import re
 
 import pytest
-from harness import ADMIN, BUSYBOX, Longshore
+
+from tests.harness import ADMIN, BUSYBOX, Longshore
 
 POLICY = f"""
 pools:

@@ -5,9 +5,11 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from harness import until
-from network import GET, HOST, PRIVATE, PUBLIC
-from packages import put
+
+from tests.harness import until
+
+from .network import GET, HOST, PRIVATE, PUBLIC
+from .packages import put
 
 ALLOW = {"allow": ["packages.test"]}
 WITHOUT_NET_ADMIN = ["setpriv", "--bounding-set", "-net_admin,-net_raw"]

@@ -3,11 +3,12 @@
 import os
 import shutil
 import subprocess
-from pathlib import Path
 
 import pytest
-from harness import BUSYBOX, ENGINE, ROOT
-from test_limits import FILL
+
+from tests.harness import BUSYBOX, CACHE, ROOT, services
+
+from .test_limits import FILL
 
 RUNSC = ["--runtime", "runsc"]
 LIMITS = "memory=128MiB,pids=32,disk=32MiB"
@@ -119,9 +120,10 @@ def test_the_batch_example_has_the_same_results(longshore, record_property):
     """Batch evaluation works under gVisor | examples/batch with every third answer broken"""
     rows = int(os.environ.get("TASKS") or 6)
     shutil.copytree(ROOT / "examples/batch", longshore.home / "batch", ignore=shutil.ignore_patterns("data"))
-    cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "longshore"
-    subprocess.run([longshore.home / "batch/fetch.py", cache / "human-eval/human-eval.whl"], check=True)
-    subprocess.run([ROOT / "scripts/base-image.sh", "python"], env=os.environ | {"DOCKER_HOST": ENGINE}, check=True)
+    subprocess.run([longshore.home / "batch/fetch.py", CACHE / "human-eval/human-eval.whl"], check=True)
+    subprocess.run(
+        [ROOT / "scripts/base-image.sh", "python"], env=os.environ | {"DOCKER_HOST": services.engine()}, check=True
+    )
     results, seconds = [], []
     for flags in [[], RUNSC]:
         longshore.ok("run", "batch/human-eval.yaml", "--set", "model=broken", "--limit", rows, *flags)

@@ -11,8 +11,9 @@ import tempfile
 from pathlib import Path
 
 import pytest
-from harness import ADMIN, AS_ROOT, BINARY, BUSYBOX, ENGINE, Longshore, until
 from nacl.public import PrivateKey, SealedBox
+
+from tests.harness import ADMIN, AS_ROOT, BINARY, BUSYBOX, Longshore, services, until
 
 EVERYTHING = "read,submit,cancel,secrets,debug"
 CACHE = {"caches": [{"key": "shared", "path": "/cache"}]}
@@ -223,7 +224,7 @@ def test_two_unix_users_have_their_own_caches():
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as name:
         home, seen = Path(name), []
         home.chmod(0o777)
-        group = str(os.stat(ENGINE.removeprefix("unix://")).st_gid)
+        group = str(os.stat(services.engine().removeprefix("unix://")).st_gid)
         own = Longshore(home)
         cache = {"caches": [{"key": home.name, "path": "/cache"}]}
         own.binary = shutil.copy(BINARY, home)

@@ -2,21 +2,21 @@
 
 import functools
 import json
-import os
 import random
 import re
 import shutil
 import subprocess
 from pathlib import Path
 
-import answers
 import pytest
-from harness import AS_ROOT, docker
-from network import PUBLIC
-from packages import put
-from scripted import PORT, TLS_PORT
 
-SEED = int(os.environ.get("SEED") or random.randrange(1 << 32))
+from tests.harness import AS_ROOT, SEED, docker
+
+from . import answers
+from .network import PUBLIC
+from .packages import put
+from .scripted import PORT, TLS_PORT
+
 GENERATED = 20
 HTTP, HTTPS = f"http://packages.test:{PORT}", f"https://packages.test:{TLS_PORT}"
 ALLOW = {"allow": ["packages.test", "*.cdn.test"]}
@@ -146,7 +146,6 @@ CASES = [
 @pytest.mark.parametrize(("client", "network"), CASES)
 def test_clients_get_what_they_get_on_a_bridge(run, longshore, world, image, bridge, record_property, client, network):
     """A program gets what a bridge gives it | servers that are up, down, slow or broken"""
-    print("SEED", SEED)
     folder, text = bridge(client)
     expected, said_on_bridge = results(text)
     assert all(expected[name][0] for name in expected if name.endswith(" whole")), said_on_bridge

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from conftest import TIMEOUT_S, until
+from tests.harness import TIMEOUT_S, until
 
 SHIPPED = Path(__file__).parents[2] / "deploy/nginx/longshore.conf"
 TEMPORARY = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
@@ -37,7 +37,7 @@ def nginx(home: Path, coordinator: str, without: str = "") -> Iterator[str]:
     process = subprocess.Popen(["nginx", "-e", "stderr", "-c", str(work / "nginx.conf")])
     try:
         # nginx writes its pid file once it is listening.
-        until(lambda: (work / "pid").exists() or process.poll() is not None)
+        until("nginx has started", lambda: (work / "pid").exists() or process.poll() is not None)
         assert process.poll() is None
         yield f"https://{address}/longshore"
     finally:

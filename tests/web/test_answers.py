@@ -3,9 +3,11 @@
 import json
 
 import pytest
-from conftest import pipeline
-from pictures import picture
 from playwright.sync_api import expect
+
+from tests.harness.browser import picture
+
+from .user import pipeline
 
 MARKUP = "<img src=x onerror=alert(1)>"
 TASKS = 60

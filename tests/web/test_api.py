@@ -10,7 +10,10 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from conftest import ADMIN, Longshore, pipeline
+
+from tests.harness import ADMIN
+
+from .user import User, pipeline
 
 SCOPES = ["read", "submit", "cancel", "secrets", "debug", "worker"]
 
@@ -28,7 +31,7 @@ def fleet(tmp_path_factory):
         "--limit",
         "tenant=small,runs=20,steps=50",
     ]
-    fleet = Longshore(home).coordinator(*flags)
+    fleet = User(home).coordinator(*flags)
     yield fleet
     fleet.stop()
 

@@ -1,13 +1,15 @@
 """Tests how the cause of a failure is found in a log. `failures/record.sh` recorded the logs from the real tools."""
 
-import os
 import subprocess
 from pathlib import Path
 
 import pytest
-from conftest import BUSYBOX, pipeline, tab
-from pictures import picture
 from playwright.sync_api import expect
+
+from tests.harness import BINARY, BUSYBOX
+from tests.harness.browser import picture
+
+from .user import pipeline, tab
 
 CAUSES = {
     "gcc": "a.c:3:12: error: ",
@@ -47,7 +49,7 @@ def test_the_first_screen_has_the_cause(up, page, tool):
 
 
 def test_the_end_of_a_run_repeats_the_cause(up, tmp_path):
-    command, text = [os.environ["LONGSHORE_BINARY"], "run", "-"], pipeline("here", [failing("go")])
+    command, text = [BINARY, "run", "-"], pipeline("here", [failing("go")])
     env = up.env | {"LONGSHORE_STATE": str(tmp_path)}
     printed = subprocess.run(command, env=env, input=text, capture_output=True, text=True, check=False).stdout
     assert CAUSES["go"] in printed[printed.index("✗ build: ") :]

@@ -5,9 +5,12 @@ import re
 import subprocess
 
 import pytest
-from conftest import Longshore, signed_in, tab, until
-from pictures import picture
 from playwright.sync_api import expect
+
+from tests.harness import until
+from tests.harness.browser import picture
+
+from .user import User, signed_in, tab
 
 PRICES = '''
 def total(cents, count, percent_off):
@@ -36,7 +39,7 @@ class Shop:
     """A Git repository that a `longshore up` polls."""
 
     def __init__(self, home, image):
-        self.up, self.folder = Longshore(home).up(), home / "acme/shop"
+        self.up, self.folder = User(home).up(), home / "acme/shop"
         test = {"matrix": {"locale": ["en", "de", "ja"]}, "reports": {"junit": "junit.xml"}, "keep_going": True}
         steps = [
             {"name": "install", "run": "python --version"},
@@ -67,7 +70,7 @@ class Shop:
     def push(self, title, files):
         """Returns the commit's run."""
         query = {"label": f"commit={self.commit(title, files)}"}
-        return until(lambda: self.up.api("GET", "/v1/runs", params=query).json()["runs"])[0]
+        return until("the commit has a run", lambda: self.up.api("GET", "/v1/runs", params=query).json()["runs"])[0]
 
 
 @pytest.fixture(scope="module")

@@ -4,9 +4,11 @@ import json
 import os
 
 import pytest
-from conftest import Longshore, pipeline
-from pictures import picture
 from playwright.sync_api import expect
+
+from tests.harness.browser import picture
+
+from .user import User, pipeline
 
 SECOND_TRY = "test $LONGSHORE_ATTEMPT = 2"
 RELEASE = [
@@ -54,7 +56,7 @@ def test_a_command_approves_all_instances_of_a_matrix(up, page):
 
 
 def test_on_this_machine_a_flag_approves(tmp_path):
-    here, text = Longshore(tmp_path, token=""), pipeline("release", RELEASE)
+    here, text = User(tmp_path, token=""), pipeline("release", RELEASE)
     assert "no step `build` has `approval`" in here.cli("run", "-", "--approve", "build", stdin=text, code=2)
     assert "--approve 'deploy'" in here.cli("run", "-", stdin=text, code=130)
     assert "deploy | built" in here.cli("retry", "--approve", "deploy")

@@ -7,7 +7,10 @@ import subprocess
 
 import pexpect
 import pytest
-from conftest import TIMEOUT_S, Longshore, docker, pipeline, until
+
+from tests.harness import BINARY, TIMEOUT_S, docker, until
+
+from .user import User, pipeline
 
 CHAIN = [
     {"name": "fetch", "workdir": "/src", "user": "1000", "run": "echo fetched > fetched; seq 300000"},
@@ -32,7 +35,7 @@ def failed(up):
 
 def debug(longshore, run, step, script, *flags, stdin=b"", code=0):
     """Runs a script without a terminal. Returns its output, and all that was said on stderr."""
-    command = [os.environ["LONGSHORE_BINARY"], "debug", run, step, *flags, "--", "sh", "-c", script]
+    command = [BINARY, "debug", run, step, *flags, "--", "sh", "-c", script]
     done = subprocess.run(command, env=longshore.env, input=stdin, capture_output=True, timeout=TIMEOUT_S, check=False)
     assert done.returncode == code, done.stderr[-2000:]
     return done.stdout, done.stderr.decode()
@@ -40,7 +43,7 @@ def debug(longshore, run, step, script, *flags, stdin=b"", code=0):
 
 def started(longshore, run, step, script):
     """Starts a debug session, and waits until its script has printed its first line."""
-    command = [os.environ["LONGSHORE_BINARY"], "debug", run, step, "--", "sh", "-c", script]
+    command = [BINARY, "debug", run, step, "--", "sh", "-c", script]
     session = subprocess.Popen(command, env=longshore.env, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
     assert session.stdout.readline()
     return session
@@ -48,14 +51,15 @@ def started(longshore, run, step, script):
 
 def on_engine():
     """The containers of attempts and of sessions, and all snapshots."""
-    names = docker("ps", "--all", "--format", "{{.Names}}") + docker("images", "--format", "{{.Repository}}:{{.Tag}}")
+    names = docker("ps", "--all", "--format", "{{.Names}}").split()
+    names += docker("images", "--format", "{{.Repository}}:{{.Tag}}").split()
     return {name for name in names if re.match(r"longshore(/|-removed:|\.[^.]+\.[0-9a-f]{32}\.)", name)}
 
 
 @pytest.mark.short
 def test_a_terminal_has_its_size_its_signals_and_its_exit_code(up, failed):
     shell = pexpect.spawn(
-        os.environ["LONGSHORE_BINARY"],
+        BINARY,
         ["debug", failed, "test"],
         env=up.env | {"TERM": "vt100"},
         dimensions=(31, 97),
@@ -94,7 +98,7 @@ def test_pipes_carry_any_bytes_and_nothing_is_kept(up, failed):
     session = started(up, failed, "test", "echo waiting; sleep 999")
     session.kill()
     session.wait()
-    until(lambda: on_engine() <= before)
+    until("the session has left nothing", lambda: on_engine() <= before)
 
 
 @pytest.mark.short
@@ -113,7 +117,7 @@ def test_a_session_gets_no_secret_and_needs_its_scope(up, failed):
 
 
 def test_after_a_run_on_this_machine_the_parents_files_are_rebuilt(tmp_path):
-    here = Longshore(tmp_path, token="")
+    here = User(tmp_path, token="")
     (tmp_path / "src").mkdir()
     (tmp_path / "src/words").write_text("words\n")
     steps = [CHAIN[0] | {"sources": [{"path": "src", "target": "/src"}]}, *CHAIN[1:]]
@@ -146,7 +150,7 @@ def test_a_session_is_a_process_of_the_supervisor_in_the_directory_of_its_step(u
 
 @pytest.mark.parametrize("flags", [[], ["--direct"]])
 def test_on_a_fleet_a_session_goes_to_the_worker_with_the_files_and_ends_with_it(tmp_path, flags):
-    fleet, before = Longshore(tmp_path).coordinator(), on_engine()
+    fleet, before = User(tmp_path).coordinator(), on_engine()
     workers = [fleet.worker(*flags) for _ in range(2)]
     try:
         steps = [
@@ -179,13 +183,13 @@ def test_failed_containers_are_limited_in_number_and_in_time(tmp_path):
     def kept():
         return [name for name in on_engine() - before if name.startswith("longshore.")]
 
-    here, before = Longshore(tmp_path), on_engine()
+    here, before = User(tmp_path), on_engine()
     steps = [{"name": "t", "keep_going": True, "matrix": {"n": list(range(20))}, "run": "exit 1"}]
     for seconds, count in [("3600", 16), ("1", 0)]:
         here.env["LONGSHORE_FAILED_FOR"] = seconds
         try:
             here.settled(here.up().submit("many", steps))
-            until(lambda: len(kept()) == count)  # noqa: B023
+            until(f"{count} containers are kept", lambda: len(kept()) == count)  # noqa: B023
         finally:
             here.stop()
         assert kept() == []

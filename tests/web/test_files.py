@@ -1,8 +1,9 @@
 """Tests access to individual files in a step's outputs."""
 
 import pytest
-from pictures import picture
 from playwright.sync_api import expect
+
+from tests.harness.browser import picture
 
 ODD = "a & b/100% #é?.txt"
 SCRIPT = f"""

@@ -1,15 +1,17 @@
 """`longshore run` and `longshore up` share one history: runs, cache, pins and cleanup."""
 
 import json
-import os
 import shutil
 import subprocess
 from pathlib import Path
 
 import pytest
-from conftest import Longshore, pipeline, until
-from pictures import picture
 from playwright.sync_api import expect
+
+from tests.harness import BINARY, until
+from tests.harness.browser import picture
+
+from .user import User, pipeline
 
 FIXTURES = Path(__file__).parents[2] / "longshore/tests"
 NEW_ID = "cat /proc/sys/kernel/random/uuid"
@@ -17,10 +19,9 @@ NEW_ID = "cat /proc/sys/kernel/random/uuid"
 
 @pytest.fixture
 def here(tmp_path):
-    longshore = Longshore(tmp_path, token="")
+    longshore = User(tmp_path, token="")
     yield longshore
-    if longshore.process and longshore.process.poll() is None:
-        longshore.stop()
+    longshore.stop()
 
 
 def run_here(here, name, steps, code=0):
@@ -63,8 +64,8 @@ def test_up_follows_a_run_of_run_and_sees_that_it_was_killed(here):
     here.up()
     steps = [{"name": "a", "run": "echo first; sleep 1; echo second; sleep 600"}]
     (here.home / "p.yaml").write_text(pipeline("live", steps))
-    process = subprocess.Popen([os.environ["LONGSHORE_BINARY"], "run", here.home / "p.yaml"], env=here.env)
-    run = until(lambda: here.api("GET", "/v1/runs").json()["runs"])[0]["run"]
+    process = subprocess.Popen([BINARY, "run", here.home / "p.yaml"], env=here.env)
+    run = until("the run is listed", lambda: here.api("GET", "/v1/runs").json()["runs"])[0]["run"]
     lines = here.api("GET", f"/v1/runs/{run}/logs?step=a&follow=true", stream=True).iter_lines(chunk_size=1)
     assert [next(lines), next(lines)] == [b"first", b"second"]
     assert "interrupted" not in here.api("GET", f"/v1/runs/{run}").json()
@@ -122,7 +123,7 @@ def test_run_and_up_apply_their_limits_to_their_own_runs_and_gc_to_all(here):
     here.cli("pin", pinned)
     here.cli("cancel", pinned)
     here.submit("up", steps)
-    until(lambda: [it["run"] for it in listed(here)] == [pinned, of_run])
+    until("the other runs are gone", lambda: [it["run"] for it in listed(here)] == [pinned, of_run])
     here.stop()
 
     here.cli("unpin", pinned)
@@ -158,7 +159,7 @@ def test_up_shares_what_it_had_for_itself_in_format_4(here):
 
 
 def test_last_is_the_last_run_that_the_token_sees(tmp_path):
-    here = Longshore(tmp_path).up()
+    here = User(tmp_path).up()
     try:
         steps = [{"name": "a", "run": "true"}]
         own = here.submit("own", steps)

@@ -1,7 +1,8 @@
 """Tests how the web UI handles log lines: wrapping, copying and terminal cursor movements."""
 
-from pictures import picture
 from playwright.sync_api import expect
+
+from tests.harness.browser import picture
 
 
 def opened(up, page, script):

@@ -1,7 +1,8 @@
 """The web UI shows, beside each pass rate, the rates that the rows without a score allow."""
 
 from playwright.sync_api import expect
-from test_rows import submit
+
+from .test_rows import submit
 
 PROGRAMS = {"passed": "true", "failed": "false", "infra": "missing"}
 

@@ -3,9 +3,12 @@
 import re
 
 import pytest
-from conftest import BUSYBOX, pipeline, tab
-from pictures import picture
 from playwright.sync_api import expect
+
+from tests.harness import BUSYBOX
+from tests.harness.browser import picture
+
+from .user import pipeline, tab
 
 MARKUP = "<img src=x onerror=alert(1)>"
 REPORT = r"""

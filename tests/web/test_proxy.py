@@ -13,9 +13,12 @@ from pathlib import Path
 
 import pytest
 import requests
-from conftest import ADMIN, BUSYBOX, TIMEOUT_S, Longshore, pipeline, tab
-from nginx import certificate, nginx
 from playwright.sync_api import expect
+
+from tests.harness import ADMIN, BUSYBOX, TIMEOUT_S
+
+from .nginx import certificate, nginx
+from .user import User, pipeline, tab
 
 FILE = f"""
 name: generated
@@ -40,7 +43,7 @@ LARGE = os.urandom(3 << 20)
 @pytest.fixture(scope="module")
 def fleet(tmp_path_factory):
     home = tmp_path_factory.mktemp("proxy")
-    fleet = Longshore(home).coordinator()
+    fleet = User(home).coordinator()
     fleet.env["SSL_CERT_FILE"] = str(certificate(home))
     with nginx(home, fleet.url) as address:
         fleet.env["LONGSHORE_COORDINATOR"] = address

@@ -11,6 +11,8 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import expect
 
+from tests.harness import CACHE
+
 REPORTS = Path(__file__).parent / "reports"
 MARKUP = "<img src=x onerror=alert(1)>"
 
@@ -42,7 +44,7 @@ def by_pytest(home):
 
 def by_surefire(home):
     shutil.copytree(REPORTS / "surefire", home, dirs_exist_ok=True)
-    repository = f"-Dmaven.repo.local={os.environ['LONGSHORE_TEST_MAVEN_REPOSITORY']}"
+    repository = f"-Dmaven.repo.local={CACHE}/surefire/repository"
     subprocess.run(["mvn", "--batch-mode", "--offline", repository, "test"], cwd=home, check=True)
     return home / "target/surefire-reports"
 

@@ -9,9 +9,11 @@ import re
 import xml.etree.ElementTree as ET
 
 import pytest
-from conftest import pipeline, tab
-from pictures import picture
 from playwright.sync_api import expect
+
+from tests.harness.browser import picture
+
+from .user import pipeline, tab
 
 # For screenshots, use as many tasks as a real evaluation has.
 TASKS = 164 if os.environ.get("SCREENSHOTS") else 30

@@ -1,9 +1,11 @@
 """Tests what the web UI and the command line show of sandboxes."""
 
 import pytest
-from conftest import Longshore, signed_in
-from pictures import picture
 from playwright.sync_api import expect
+
+from tests.harness.browser import picture
+
+from .user import User, signed_in
 
 MARKUP = "<img src=x onerror=alert(1)>"
 
@@ -11,7 +13,7 @@ MARKUP = "<img src=x onerror=alert(1)>"
 @pytest.fixture
 def start(tmp_path, browser):
     """Starts a `longshore up` that records this many commands. Returns it with a sandbox and a browser page."""
-    here, pages = Longshore(tmp_path), []
+    here, pages = User(tmp_path), []
 
     def started(history):
         here.env["LONGSHORE_SANDBOX_HISTORY"] = str(history)

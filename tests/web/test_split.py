@@ -7,8 +7,10 @@ from collections import Counter
 from xml.etree import ElementTree
 
 import pytest
-from conftest import docker, pipeline
-from harness import ROOT
+
+from tests.harness import ROOT, docker
+
+from .user import pipeline
 
 # A line of `cases` has a test's name and its seconds.
 RUNNER = """
@@ -159,7 +161,7 @@ def test_the_recipe_for_pytest_runs_what_pytest_alone_runs(up, tmp_path, with_py
     script = "cp -r /project /src; cd /src; pytest --junitxml=junit.xml >&2; echo $?; od -An -v -tx1 junit.xml"
     code, *report = docker(
         "run", "--rm", "--network=none", f"-v{tmp_path}:/project:ro", with_pytest, "sh", "-c", script
-    )
+    ).split()
     alone = [case.get("name") for case in ElementTree.fromstring(bytes.fromhex("".join(report))).iter("testcase")]
     view = run_recipe(up, tmp_path, "recipe", with_pytest)
     parts = names(up, view)

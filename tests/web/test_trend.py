@@ -1,9 +1,11 @@
 """A pipeline over time, and where the time of one run went."""
 
 import pytest
-from conftest import tab
-from pictures import picture
 from playwright.sync_api import expect
+
+from tests.harness.browser import picture
+
+from .user import tab
 
 
 @pytest.mark.short

@@ -4,12 +4,15 @@ import queue
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
-from conftest import TIMEOUT_S, Longshore, pipeline, until
 from standardwebhooks import Webhook
+
+from tests.harness import TIMEOUT_S, until
+
+from .user import User, pipeline
 
 
 def test_up_adopts_what_a_killed_one_left_running_and_commands_know_all_runs(tmp_path):
-    here = Longshore(tmp_path, token="")
+    here = User(tmp_path, token="")
     here.cli("run", "-", stdin=pipeline("earlier", [{"name": "a", "run": "echo old"}]))
     here.up()
     try:
@@ -20,7 +23,7 @@ def test_up_adopts_what_a_killed_one_left_running_and_commands_know_all_runs(tmp
         assert "does not require a token" in here.cli("token", "add", "x", code=2)
         steps = [{"name": "a", "run": "echo before; sleep 3; echo after"}, {"name": "b", "from": "a", "run": "true"}]
         run = here.submit("later", steps)
-        until(lambda: here.cli("logs", run, "a"))
+        until("the step prints", lambda: here.cli("logs", run, "a"))
         here.process.kill()
         here.process.wait()
         view = here.up().settled(run)
@@ -29,7 +32,7 @@ def test_up_adopts_what_a_killed_one_left_running_and_commands_know_all_runs(tmp
         here.cli("drain", worker)
         here.stop()
         here.up()
-        until(lambda: "drained" in here.cli("workers"))
+        until("the worker is drained", lambda: "drained" in here.cli("workers"))
     finally:
         here.stop()
     listed = [line.split()[:2] for line in here.cli("ls").splitlines()[1:]]
@@ -60,7 +63,10 @@ def test_a_webhook_is_signed_retried_and_logged(up):
         deliveries = up.api("GET", f"/v1/webhooks/{hook['id']}/deliveries").json()["deliveries"]
         return all(delivery["state"] == "delivered" for delivery in deliveries) and deliveries
 
-    assert sorted([tried["status"] for tried in it["tries"]] for it in until(logged)) == [[204], [500, 204]]
+    assert sorted([tried["status"] for tried in it["tries"]] for it in until("all are delivered", logged)) == [
+        [204],
+        [500, 204],
+    ]
     assert hook["secret"] not in up.api("GET", "/v1/webhooks").text
     assert up.api("DELETE", f"/v1/webhooks/{hook['id']}").status_code == 204
     server.shutdown()

@@ -47,7 +47,7 @@ impl Row for Push {
         let mut python = Command::new(testbed.venv.join("bin/python"));
         python.arg(Testbed::sources().join("push.py")).arg(longshore_tests::binary::longshore());
         python.args([&testbed.docker, IMAGE, WORKLOAD]).arg(testbed.work_dir("push")?);
-        python.env("PYTHONPATH", Testbed::sources().join("../forge"));
+        python.env("PYTHONPATH", Testbed::sources().join("../.."));
         let mut script = Script::start(python.env("DOCKER_HOST", &testbed.engine))?;
         let fleet =
             testbed.fleet(2).with_secrets().coordinator_args(&["--public-url", &script.read().await?]).start().await;

@@ -1,20 +1,21 @@
-"""One control plane for all tests, and a namespace for each. `scripts/test-cluster.sh` chooses the ports."""
+"""One control plane for all tests, and a namespace for each."""
 
-import os
 import subprocess
 from pathlib import Path
 
 import pytest
-from chart import ROOT
-from control_plane import ControlPlane
-from release import Release
+
+from tests.harness import ROOT, free_port
+
+from .control_plane import ControlPlane
+from .release import Release
 
 RELEASED = "def7e99"  # 0.2.0, as CHANGELOG.md names it
 
 
 @pytest.fixture(scope="session")
 def cluster(tmp_path_factory):
-    cluster = ControlPlane(tmp_path_factory.mktemp("cluster"), os.environ["LONGSHORE_TEST_PORTS"].split())
+    cluster = ControlPlane(tmp_path_factory.mktemp("cluster"), [free_port() for _ in range(3)])
     try:
         cluster.start()
         yield cluster

@@ -7,13 +7,14 @@ from collections.abc import Callable
 from pathlib import Path
 
 import requests
-from node import TIMEOUT_S, until
+
+from tests.harness import TIMEOUT_S, until
 
 
 class ControlPlane:
     """Its user `root` may do anything. `tenant` has only the rights that a namespace gives it."""
 
-    def __init__(self, home: Path, ports: list[str]) -> None:
+    def __init__(self, home: Path, ports: list[int]) -> None:
         self.home, self.processes = home, []
         self.etcd, self.peer, self.url = (
             f"{scheme}://127.0.0.1:{port}" for scheme, port in zip(["http", "http", "https"], ports, strict=True)

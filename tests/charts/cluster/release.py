@@ -6,9 +6,10 @@ import subprocess
 import uuid
 from pathlib import Path
 
-import guide
-from chart import CHART, Refused, container_of, merged
-from control_plane import ControlPlane
+from tests.charts import guide
+from tests.charts.chart import CHART, Refused, container_of, merged
+
+from .control_plane import ControlPlane
 
 NAME = "longshore"  # as in the guide, whose commands name its objects
 OWN_CLAIM, SHARED_CLAIM = "state-longshore-coordinator-0", "longshore-coordinators"

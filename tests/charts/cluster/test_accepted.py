@@ -2,9 +2,10 @@
 
 import json
 
-import guide
 import pytest
-from chart import VALUE_SETS, rendered
+
+from tests.charts import guide
+from tests.charts.chart import VALUE_SETS, rendered
 
 # The cluster has no CRDs.
 CUSTOM = {"ScaledObject", "PodMonitor", "PrometheusRule"}

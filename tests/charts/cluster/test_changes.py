@@ -2,10 +2,12 @@
 
 import shlex
 
-import guide
 import pytest
-from chart import Refused, value_set
-from release import NAME, OWN_CLAIM, SHARED_CLAIM, images, mounted_claims
+
+from tests.charts import guide
+from tests.charts.chart import Refused, value_set
+
+from .release import NAME, OWN_CLAIM, SHARED_CLAIM, images, mounted_claims
 
 MINIMAL, FAILOVER = value_set("minimal"), value_set("failover")
 TYPO, REPAIR = {"image": {"tag": "lastest"}}, {"image": {"tag": "latest"}}

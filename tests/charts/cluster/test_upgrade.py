@@ -4,8 +4,10 @@ import shlex
 
 import pytest
 import yaml
-from chart import CHART, Refused, container_of, merged, texts_of, value_set
-from release import NAME, OWN_CLAIM, SHARED_CLAIM, images, mounted_claims
+
+from tests.charts.chart import CHART, Refused, container_of, merged, texts_of, value_set
+
+from .release import NAME, OWN_CLAIM, SHARED_CLAIM, images, mounted_claims
 
 MINIMAL, FAILOVER = value_set("minimal"), value_set("failover")
 # Environment variables are the only way to configure S3 in the 0.2.0 chart.

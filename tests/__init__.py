@@ -1,0 +1,1 @@
+"""The suites in Python, and their harness. README.md is the guide."""

@@ -1,0 +1,1 @@
+"""The Helm chart: its objects, and its pods under runc."""

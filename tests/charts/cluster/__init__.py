@@ -1,0 +1,1 @@
+"""The Helm chart against Kubernetes' API server and controllers, without a node."""

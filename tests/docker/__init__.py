@@ -1,0 +1,1 @@
+"""Docker inside steps, pushes, compose files and `longshore docker`, compared with an Engine."""

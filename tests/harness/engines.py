@@ -1,0 +1,45 @@
+"""Asks Docker without Longshore, and makes images without a registry."""
+
+import functools
+import os
+import subprocess
+import tempfile
+
+from . import services
+from .machine import BUSYBOX, ROOT
+
+
+def docker(*arguments, engine=None):
+    """Runs `docker` for an Engine, by default the first, and returns its output."""
+    command = ["docker", "--host", engine or services.engine(), *map(str, arguments)]
+    return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
+
+
+def shell(script, folder):
+    """Runs a script in which `docker` means the first Engine, and returns its output."""
+    env = os.environ | {"DOCKER_HOST": services.engine()}
+    return subprocess.check_output(["sh", "-ec", script], cwd=folder, env=env).decode()
+
+
+def host_image(kind):
+    """Makes an image with `scripts/base-image.sh`, and returns its name."""
+    tag = f"longshore-test/{kind}:latest"
+    env = os.environ | {"DOCKER_HOST": services.engine()}
+    subprocess.run([ROOT / "scripts/base-image.sh", kind, tag], env=env, check=True)
+    return tag
+
+
+@functools.cache
+def image_with_make(base=BUSYBOX):
+    """Builds an image that adds this machine's make and git to `base`."""
+    name = f"{base.removesuffix(':latest')}-make-and-git:latest"
+    script = f"""
+        container=$(docker create {base} true); docker export $container | tar x; docker rm $container
+        for program in $(command -v make) $(command -v git); do
+            cp $program bin/
+            for library in $(ldd $program | grep -o '/[^ ]*'); do install -D $library .$library; done
+        done
+        chmod 755 .; tar c . | docker import - {name}"""
+    with tempfile.TemporaryDirectory() as folder:
+        shell(script, folder)
+    return name

@@ -1,0 +1,26 @@
+"""The paths and names that all tests share, and what they ask of this machine."""
+
+import os
+import random
+import subprocess
+
+from .environments import CACHE, ROOT
+
+__all__ = ["CACHE", "ROOT"]
+
+TARGET = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
+BINARY = os.environ.get("LONGSHORE_TEST_BINARY") or str(TARGET / "debug/longshore")
+BUSYBOX = "longshore-test/busybox:latest"
+ADMIN = "admin-token"
+AS_ROOT = [] if os.geteuid() == 0 else ["sudo", "--preserve-env"]
+# pytest prints the seed at its start, and again after a failure.
+SEED = int(os.environ.get("SEED") or random.randrange(1 << 32))
+
+
+def as_root(*command: object, stdin: str = "") -> str:
+    return subprocess.check_output([*AS_ROOT, *map(str, command)], input=stdin, text=True)
+
+
+def free_port() -> int:
+    """Reserves a port through the scripts' allocator, which the other suites on this machine also use."""
+    return int(subprocess.check_output(["bash", "-c", ". scripts/lib/common.sh; free_port"], cwd=ROOT))

@@ -1,0 +1,1 @@
+"""The pipelines of `longshore init`, with the real tools of each language."""

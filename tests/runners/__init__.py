@@ -1,0 +1,1 @@
+"""Actions workflows, with the real runners of Gitea and GitHub."""

@@ -1,0 +1,1 @@
+"""Sandboxes, through E2B's SDK and `longshore sandbox`."""

@@ -1,0 +1,1 @@
+"""The scores of evaluations, data files, and the Python package."""

@@ -1,0 +1,1 @@
+"""The web UI in Chromium, `longshore up`, and the API."""
