@@ -1,0 +1,32 @@
+//! A fleet in a test's own process. The coordinator and the workers are real. The broker is in memory, and each worker
+//! has a [`FakeEngine`], whose small shell interprets the commands. The fleet needs no service.
+//!
+//! ```text
+//! let fleet = Fleet::builder().start().await;
+//! let run = fleet.submit("name: p\nsteps: [{name: a, image: i, run: echo hello}]").await;
+//! fleet.settled(run).await;
+//! assert_eq!(fleet.log(run, "a").await, "hello\n");
+//! fleet.check_and_stop().await;
+//! ```
+//!
+//! 1. `builder` holds the settings, and the hooks that change them.
+//! 2. `fleet` starts, stops and restarts the coordinator and the workers.
+//! 3. `api` sends requests, and `wait` waits for their effects.
+//! 4. `check` is how every test ends.
+
+mod api;
+mod builder;
+mod check;
+mod fleet;
+mod wait;
+
+pub use longshore_coordinator::Config as CoordinatorConfig;
+pub use longshore_fake_engine::FakeEngine;
+pub use longshore_wire::tokens::Scope;
+pub use longshore_worker::Config as WorkerConfig;
+pub use reqwest::{Method, RequestBuilder, StatusCode};
+
+pub use self::api::Answer;
+pub use self::builder::{ADMIN_TOKEN, BASE_IMAGE, Builder, Site, sandbox_config};
+pub use self::fleet::Fleet;
+pub use self::wait::{eventually, until, within};
