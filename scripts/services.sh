@@ -2,21 +2,25 @@
 # Starts RabbitMQ, Postgres, two Docker Engines and an image registry for one directory. They have their own ports and
 # sockets, so two checkouts can run side by side, and the machine's own services are not touched.
 #
-#   services.sh up DIR [--while PID] [--only NAME,...] [--host-network] [--reachable]
+#   services.sh up DIR [--while PID] [--only NAME,...] [--base-images] [--host-network] [--reachable]
 #   services.sh env DIR            prints `export` lines
 #   services.sh kill DIR NAME      kills one (SIGKILL): rabbitmq, postgres, docker-1, docker-2, registry
 #   services.sh start DIR NAME     starts it again at its old address
 #   services.sh down DIR           stops and removes everything but DIR/log
 #
-# `up` writes DIR/env, lines of NAME=value. Run twice, it leaves running services alone. It uses a service that
-# LONGSHORE_TEST_AMQP, _POSTGRES, _DOCKER_1, _DOCKER_2 or _REGISTRY names, if that service answers. With
-# DOCKER_STORE=containerd, Engines of version 24 or newer use the containerd image store in place of overlay2.
+# `up` writes DIR/env, lines of NAME=value. Run again, it adds the services that DIR does not have yet, and leaves alone
+# those that run or were killed with `kill`. It uses a service that LONGSHORE_TEST_AMQP, _POSTGRES, _DOCKER_1, _DOCKER_2
+# or _REGISTRY names, if that service answers. With DOCKER_STORE=containerd, Engines of version 24 or newer use the
+# containerd image store in place of overlay2.
 #
-#   --only NAME,...  start these. A third Engine (docker-3) and an S3 server (s3) start only if named here;
+#   --only NAME,...  start these, or `none`. A third Engine (docker-3) and an S3 server (s3) start only if named here;
 #                    rabbitmq-metrics enables RabbitMQ's Prometheus plugin
+#   --base-images    the engines that this call adds get the tests' base images, as they do without --only
 #   --while PID      stop everything when the last such process has ended; without it, `down` does
 #   --host-network   the engines use the host's network instead of a network namespace each
 #   --reachable      RabbitMQ listens on all addresses, for users in other network namespaces
+#
+# --host-network, --reachable and rabbitmq-metrics also apply to the services that later calls add.
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
 . "$(dirname "$0")/lib/common.sh"
@@ -30,6 +34,8 @@ set -euo pipefail
 . "$(dirname "$0")/lib/services/docker.sh"
 # shellcheck source=scripts/lib/services/s3.sh
 . "$(dirname "$0")/lib/services/s3.sh"
+# shellcheck source=scripts/lib/services/start.sh
+. "$(dirname "$0")/lib/services/start.sh"
 # shellcheck source=scripts/lib/services/users.sh
 . "$(dirname "$0")/lib/services/users.sh"
 # shellcheck source=scripts/lib/services/remove.sh
@@ -39,22 +45,29 @@ set -euo pipefail
 
 up() {
     lock
+    if is_up; then add_services; else create; fi
+    register_user
+    say "up: $dir/env"
+}
+
+create() {
     # Clean up if the user presses Ctrl-C before all services are up.
     trap 'remove_all; unlock_and_remove; exit 130' INT TERM HUP
-    if ! is_up; then
-        remove_all
-        prepare_data
-        echo "$host_network" >"$run/host-network"
-        echo "$reachable" >"$run/reachable"
-        read_settings
-        forget_absent_services
-        start_all || { remove_all; unlock_and_remove; die "gave up; the logs are in $log"; }
-        write_env
-    fi
-    register_user
-    if [ "$while_pid" ]; then watch_users; fi
+    remove_all
+    prepare_data
+    write_settings
+    start_missing || { remove_all; unlock_and_remove; die "gave up; the logs are in $log"; }
+    write_env
     trap - INT TERM HUP
-    say "up: $dir/env"
+}
+
+# Other processes may be using the directory, so a failure or a Ctrl-C removes nothing.
+add_services() {
+    local rc=0
+    write_settings
+    start_missing || rc=$?
+    write_env
+    [ "$rc" = 0 ] || die "gave up; the logs are in $log"
 }
 
 down() {
@@ -66,12 +79,13 @@ down() {
     unlock_and_remove
 }
 
-# While a process uses the services, one of them may be down on purpose: a test has killed it.
+# Whether the directory can be used as it is. While it has a user, a test may have killed a service on purpose.
 is_up() {
     local name
-    [ -f "$dir/env" ] || return 1
+    [ -f "$dir/env" ] && [ -d "$run" ] || return 1
     if in_use; then return 0; fi
-    for name in rabbitmq postgres docker-1 docker-2 docker-3 registry s3; do
+    for name in "${all_services[@]}"; do
+        if [ -f "$run/$name.killed" ] && users_left; then continue; fi
         [ ! -f "$run/$name.pid" ] || alive "$name" || return 1
     done
 }
@@ -87,53 +101,15 @@ prepare_data() {
     fi
 }
 
-# Ports are chosen once, so that a restarted service keeps its address.
-read_settings() {
-    local port
-    [ -f "$run/ports" ] || for port in AMQP DIST EPMD POSTGRES REGISTRY S3; do
-        echo "${port}_PORT=$(free_port)"
-    done >"$run/ports"
-    # shellcheck source=/dev/null
-    . "$run/ports"
-    HOST_NETWORK=$(cat "$run/host-network" 2>/dev/null || true)
-    REACHABLE=$(cat "$run/reachable" 2>/dev/null || true)
-}
-
-# Clears the variables of services that do not answer, so that they are started.
-forget_absent_services() {
-    amqp_answers "${LONGSHORE_TEST_AMQP:=}" || LONGSHORE_TEST_AMQP=''
-    postgres_answers "${LONGSHORE_TEST_POSTGRES:=}" || LONGSHORE_TEST_POSTGRES=''
-    docker_answers "${LONGSHORE_TEST_DOCKER_1:=}" || LONGSHORE_TEST_DOCKER_1=''
-    docker_answers "${LONGSHORE_TEST_DOCKER_2:=}" || LONGSHORE_TEST_DOCKER_2=''
-    docker_answers "${LONGSHORE_TEST_DOCKER_3:=}" || LONGSHORE_TEST_DOCKER_3=''
-    listening "${LONGSHORE_TEST_REGISTRY:=}" || LONGSHORE_TEST_REGISTRY=''
-}
-
-named() { [[ ,$only, == *,$1,* ]]; }
-wanted() { [ -z "$only" ] || named "$1"; }
-
-# Starts all services at the same time. The caller checks the result, so `set -e` has no effect in here and in all
-# functions that this calls: they report a service that does not come up with `|| return 1`.
-start_all() {
-    local -a jobs=()
-    local job
-    # The registry needs the network namespace of the first engine.
-    if [ -z "$HOST_NETWORK$LONGSHORE_TEST_DOCKER_1" ] && wanted docker-1; then netns_make 1; fi
-    # Engines that start at the same time would each make the bridge.
-    if [ "$HOST_NETWORK" ] && wanted docker-2; then host_bridge; fi
-    if wanted rabbitmq; then rabbitmq_up & jobs+=($!); fi
-    if wanted postgres; then postgres_up & jobs+=($!); fi
-    if wanted docker-1; then docker_up_with_images 1 & jobs+=($!); fi
-    if wanted docker-2; then docker_up_with_images 2 & jobs+=($!); fi
-    if named docker-3; then docker_up 3 & jobs+=($!); fi
-    if named s3; then s3_up & jobs+=($!); fi
-    if wanted registry; then registry_up & jobs+=($!); fi
-    for job in "${jobs[@]}"; do wait "$job" || return 1; done
-}
-
 # Moves the complete file into place, so that nobody reads a part of it.
 write_env() {
-    { printf '%s\n' "LONGSHORE_TEST_DIR=$dir" "LONGSHORE_TEST_MARK=$id"; cat "$run"/env.*; } >"$dir/env.new"
+    local name
+    {
+        printf '%s\n' "LONGSHORE_TEST_DIR=$dir" "LONGSHORE_TEST_MARK=$id"
+        for name in "${all_services[@]}"; do
+            if added "$name"; then cat "$run/env.$name"; fi
+        done
+    } >"$dir/env.new"
     mv "$dir/env.new" "$dir/env"
 }
 
@@ -155,14 +131,18 @@ start_one() {
         docker-[123]) docker_start "${1#docker-}" ;;
         registry) registry_start ;;
     esac
+    rm -f "$run/$1.killed"
     update_pid "$1"
 }
 
-# Writes the new pid of a service into DIR/env.
+# Writes the new pid of a service into DIR/env, and into the part from which the next `up` writes DIR/env. After a
+# simulated power cut, that part is gone.
 update_pid() {
-    local key
+    local key change
     key=LONGSHORE_TEST_$(echo "$1" | tr a-z- A-Z_)_PID
-    sed "s/^$key=.*/$key=$(pid_of "$1")/" "$dir/env" >"$dir/env.new"
+    change="s/^$key=.*/$key=$(pid_of "$1")/"
+    if added "$1"; then sed -i "$change" "$run/env.$1"; fi
+    sed "$change" "$dir/env" >"$dir/env.new"
     mv "$dir/env.new" "$dir/env"
 }
 
@@ -182,11 +162,12 @@ dir=$(realpath -m "$2")
 services_init
 shift 2
 
-while_pid='' only='' host_network='' reachable='' name=''
+while_pid='' only='' base_images='' host_network='' reachable='' name=''
 while [ $# -gt 0 ]; do
     case $verb:$1 in
         up:--while) while_pid=${2:?a process id}; shift ;;
         up:--only) only=${2:?names}; shift ;;
+        up:--base-images) base_images=1 ;;
         up:--host-network) host_network=1 ;;
         up:--reachable) reachable=1 ;;
         kill:rabbitmq | kill:postgres | kill:docker-[123] | kill:registry) name=$1 ;;
@@ -195,12 +176,13 @@ while [ $# -gt 0 ]; do
     esac
     shift
 done
+[ "$only" ] || base_images=1
 
 case $verb in
     up) up ;;
     down) down ;;
     watch) watch ;;
     env) sed 's/^/export /' "$dir/env" ;;
-    kill) kill_one "${name:?which}" ;;
+    kill) : >"$run/${name:?which}.killed"; kill_one "$name" ;;
     start) start_one "${name:?which}" ;;
 esac

@@ -105,19 +105,16 @@ docker_start() {
 }
 
 docker_up() {
-    local n=$1 given=LONGSHORE_TEST_DOCKER_$1
-    if [ "${!given}" ]; then
-        echo "$given=${!given}" >"$run/env.docker-$n"
-        return
+    local n=$1 variable=LONGSHORE_TEST_DOCKER_$1
+    local address=${!variable}
+    local -a pid=()
+    if [ -z "$address" ]; then
+        docker_start "$n" || return 1
+        address=unix://$run/d$n.sock
+        pid=("${variable}_PID=$(pid_of "docker-$n")")
     fi
-    docker_start "$n" || return 1
-    printf '%s\n' "$given=unix://$run/d$n.sock" "${given}_PID=$(pid_of "docker-$n")" >"$run/env.docker-$n"
-}
-
-docker_up_with_images() {
-    docker_up "$1" || return 1
-    [ "$only" ] || DOCKER_HOST=$(sed -n "s/^LONGSHORE_TEST_DOCKER_$1=//p" "$run/env.docker-$1") \
-        "$root/scripts/base-image.sh" test
+    if [ "$base_images" ]; then DOCKER_HOST=$address "$root/scripts/base-image.sh" test || return 1; fi
+    printf '%s\n' "$variable=$address" "${pid[@]}" >"$run/env.docker-$n"
 }
 
 # ---- registry -------------------------------------------------------------------

@@ -22,6 +22,9 @@ as_postgres() { setpriv --reuid=postgres --regid=postgres --clear-groups -- "$@"
 
 postgres_prepare() {
     local home=$data/postgres
+    # initdb refuses the files that an interrupted start has left.
+    if mountpoint -q "$run/postgres"; then umount "$run/postgres"; fi
+    rm -rf "$home"
     mkdir -p "$home" "$run/postgres"
     chown postgres: "$home"
     chmod 700 "$home"

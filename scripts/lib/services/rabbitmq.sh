@@ -86,7 +86,7 @@ rabbitmq_up() {
         return
     fi
     rabbitmq_prepare || return 1
-    if named rabbitmq-metrics; then
+    if [ "$RABBITMQ_METRICS" ]; then
         metrics_port=$(free_port)
         rabbitmq_enable_metrics "$metrics_port"
     fi

@@ -29,10 +29,15 @@ in_use() {
 
 users_left() { [ -e "$run/users/forever" ] || in_use; }
 
+# A process that adds services in several calls gets one watcher.
 register_user() {
+    local user=$run/users/${while_pid:-forever}
     mkdir -p "$run/users"
-    if [ "$while_pid" ]; then start_time "$while_pid" >"$run/users/$while_pid"
-    else : >"$run/users/forever"
+    if [ -z "$while_pid" ]; then
+        : >"$user"
+    elif [ ! -f "$user" ] || [ "$(cat "$user")" != "$(start_time "$while_pid")" ]; then
+        start_time "$while_pid" >"$user"
+        watch_users
     fi
 }
 
