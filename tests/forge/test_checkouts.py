@@ -12,11 +12,11 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-import gitea as gitea_module
 import pytest
 
 from tests.harness import ROOT, SEED
 
+from . import gitea as gitea_module
 from .clones import CI, LFS, LISTING, home_of, push_and_compare, seen, started, use_lfs
 from .fleet import pipeline
 from .gitea import Gitea, Repository

@@ -6,11 +6,11 @@ import ssl
 import subprocess
 import threading
 
-import gitea as gitea_module
 import pytest
 
 from tests.harness import certificate, free_port
 
+from . import gitea as gitea_module
 from .clones import LISTING, cloned, home_of, push_and_compare, seen, use_lfs
 from .fleet import Fleet
 from .gitea import Clone, Gitea, Repository

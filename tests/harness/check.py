@@ -87,7 +87,7 @@ class Coordinator:
         for listed in self.runs(limit=RUNS_MAX):
             if listed["outcome"]:
                 self.check_run(listed["run"])
-        return not self.runs(state="running", limit=1)
+        return not self.runs(state="open", limit=1)
 
     def runs(self, **query: object) -> list[dict]:
         answer = self.get("/v1/runs", tenant="*", **query)

@@ -43,9 +43,11 @@ class User(Longshore):
         assert done.returncode == code, done.stdout + done.stderr
         return done.stdout if code == 0 else done.stderr
 
-    def api(self, method: str, path: str, token: str | None = None, **rest: object) -> requests.Response:
+    def api(
+        self, method: str, path: str, token: str | None = None, headers: dict | None = None, **rest: object
+    ) -> requests.Response:
         token = self.env["LONGSHORE_TOKEN"] if token is None else token
-        return super().api(method, path, token, allow_redirects=False, **rest)
+        return super().api(method, path, token, headers, allow_redirects=False, **rest)
 
     def submit(self, name: str, steps: list[dict], *flags: str) -> str:
         return self.cli("submit", "-", *flags, stdin=pipeline(name, steps)).strip()
