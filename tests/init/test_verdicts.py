@@ -115,6 +115,25 @@ def test_a_members_feature_is_tested_without_the_default_that_it_conflicts_with(
     assert "t ... FAILED" in user.run().test_log
 
 
+def test_a_feature_that_only_its_doctests_cannot_link_is_left_out_and_a_failing_doctest_is_not(user):
+    manifest = '[package]\nname = "part"\nversion = "0.1.0"\nedition = "2021"\n[features]\nnative = []\nother = []\n'
+    code = """extern "C" { pub fn absent(); }
+/// ```
+/// #[cfg(feature = "native")] unsafe { part::absent() };
+/// #[cfg(feature = "other")] assert!(true);
+/// ```
+pub fn documented() {}
+"""
+    project = with_features("", "")
+    root = project.files["Cargo.toml"] + '[workspace]\nmembers = ["part"]\n'
+    user.check_out(project.but({"Cargo.toml": root, "part/Cargo.toml": manifest, "part/src/lib.rs": code}))
+    user.init()
+    first = user.run()
+    assert first.code == 0 and "The feature part/native is not tested" in first.test_log
+    user.edit("part/src/lib.rs", "true", "false")
+    assert user.run().code == 1
+
+
 def test_a_build_on_the_users_machine_does_not_count_even_if_git_does_not_ignore_it(user):
     user.check_out(projects.CARGO.but({}, lock="cargo test"))
     user.init()
