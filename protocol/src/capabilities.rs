@@ -14,6 +14,8 @@ use strum::VariantArray;
 use crate::capacity::Capacity;
 
 /// One thing that a worker can do. INVARIANT: the variants are in the order of their releases.
+///
+/// A release adds at most one, which all of its features share: a worker has either all of them or none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, VariantArray)]
 #[serde(rename_all = "snake_case")]
 pub enum Capability {

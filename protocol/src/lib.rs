@@ -22,11 +22,12 @@
 //! 4. [`broker`]: the trait that moves messages, over RabbitMQ or in memory.
 //!
 //! Coordinator and worker also share [`process`], their access to tasks, time and random numbers; [`metric`], the table
-//! of their metrics; [`http`], which builds their HTTP clients; [`encoding`], how they read text files; and their
-//! [`version`].
+//! of their metrics; [`http`], which builds their HTTP clients; [`encoding`], how they read text files;
+//! [`backoff`], the pauses between retries; and their [`version`].
 //!
-//! The rules `P1` … `P36` are numbered in `docs/internals/protocol.md`, the promises 1 to 8 in `docs/internals/architecture.md`.
+//! The rules `P1` … `P37` are numbered in `docs/internals/protocol.md`, the promises 1 to 8 in `docs/internals/architecture.md`.
 
+pub mod backoff;
 pub mod broker;
 pub mod cache;
 pub mod capabilities;

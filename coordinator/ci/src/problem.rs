@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use longshore_documents::repositories::note_changes;
+use longshore_protocol::backoff::Backoff;
 use longshore_repositories::forges::ForgeError;
 use longshore_repositories::git::GitError;
 use longshore_service::{Service, ServiceError};
@@ -54,14 +55,14 @@ pub(crate) struct Retries {
     /// The text of the warning that is currently stored for the operator. It is empty if there is no warning, and
     /// `None` if we do not know what is stored.
     noted: Option<String>,
-    wait: Duration,
+    backoff: Backoff,
     /// When to retry. `None` unless the last attempt failed.
     pub(crate) next: Option<Instant>,
 }
 
 impl Retries {
     pub(crate) fn new(topic: Topic) -> Self {
-        Self { topic, noted: None, wait: WAIT_FIRST, next: None }
+        Self { topic, noted: None, backoff: Backoff::new(WAIT_FIRST, WAIT_MAX), next: None }
     }
 
     /// Whether the next retry is more than `WAIT_MAX` away. New events do not shorten such a long backoff.
@@ -72,14 +73,17 @@ impl Retries {
     /// Records the result of an attempt. After a failure, schedules a retry and stores a warning for the operator.
     /// After a success, deletes the warning.
     pub(crate) async fn after(&mut self, tried: Result<(), Problem>, service: &Service, repository: &Repository) {
+        let pause = self.backoff.advance();
         let wait = match &tried {
             Ok(()) => None,
             Err(Problem::Forge(ForgeError::Limited(wait))) => Some(WAIT_MAX.min(*wait)),
             Err(Problem::Git(GitError::TooLarge(_))) => Some(WAIT_TOO_LARGE),
-            Err(_) => Some(self.wait),
+            Err(_) => Some(pause),
         };
         self.next = wait.map(|wait| Instant::now() + wait);
-        self.wait = wait.map_or(WAIT_FIRST, |_| (self.wait * 2).min(WAIT_MAX));
+        if tried.is_ok() {
+            self.backoff.reset();
+        }
         let message = tried.err().map(|problem| problem.to_string()).unwrap_or_default();
         if self.noted.as_ref() == Some(&message) {
             return;

@@ -9,6 +9,7 @@ use longshore_core::journal::NotPassed;
 use longshore_core::view::{RunSummary, RunView, StepView, WorkerView};
 use longshore_core::why::Why;
 use longshore_pipeline::Pipeline;
+use longshore_protocol::backoff::Backoff;
 use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::http::percent_encoded;
 use longshore_protocol::policy::Policy;
@@ -76,15 +77,14 @@ impl Client {
         let body = serde_json::to_vec(&request).expect("a pipeline has string keys and no failing serializers");
         let path = request.path();
         let deadline = Instant::now() + SUBMIT_TIMEOUT;
-        let mut wait = SUBMIT_BACKOFF_FIRST;
+        let mut backoff = Backoff::new(SUBMIT_BACKOFF_FIRST, SUBMIT_BACKOFF_MAX);
         loop {
             let request = Request::new(Method::POST, path).payload(Payload::Json(body.clone()));
             match self.send(request).await {
                 Ok(_) => return Ok(()),
-                Err(error) if error.is_transient() && Instant::now() + wait < deadline => {
+                Err(error) if error.is_transient() && Instant::now() + backoff.pause() < deadline => {
                     tracing::warn!(%error, "the submit failed; retrying under the same id");
-                    tokio::time::sleep(wait).await;
-                    wait = (wait * 2).min(SUBMIT_BACKOFF_MAX);
+                    backoff.wait().await;
                 }
                 Err(error) if path != "/v1/runs" => return Err(error.or_too_old("keys that this pipeline uses")),
                 Err(error) => return Err(error),

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use longshore_core::journal::JobQueue;
+use longshore_protocol::backoff::Backoff;
 use longshore_protocol::broker::{Broker, Outgoing, PublishError};
 use longshore_protocol::process::watch;
 use longshore_protocol::topology::Topology;
@@ -94,7 +95,7 @@ impl Publisher {
     /// Publishes the outbox's messages to the broker, until this future is dropped or the writer task has stopped.
     pub(crate) async fn run(mut self) {
         let mut last = 0;
-        let mut wait = BACKOFF;
+        let mut backoff = Backoff::new(BACKOFF, BACKOFF_MAX);
         loop {
             // Mark `newest_rows` as seen before reading the outbox, so that a row added in between wakes this task
             // again.
@@ -102,7 +103,7 @@ impl Publisher {
             match self.publish_after(last, newest).await {
                 Ok(Some(published)) => {
                     last = published;
-                    wait = BACKOFF;
+                    backoff.reset();
                 }
                 Ok(None) => {
                     if self.newest_rows.changed().await.is_err() {
@@ -111,8 +112,7 @@ impl Publisher {
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot publish the outbox; retrying");
-                    tokio::time::sleep(wait).await;
-                    wait = (wait * 2).min(BACKOFF_MAX);
+                    backoff.wait().await;
                 }
             }
         }

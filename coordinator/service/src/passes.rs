@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use longshore_documents::accounts::WorkerPass;
 use longshore_driver::request::Request;
+use longshore_protocol::backoff::Backoff;
 use longshore_protocol::pass::{PassAnswer, PassRequest};
 use longshore_protocol::process::wall_ms;
 use longshore_protocol::{BlobHash, WorkerId};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::caller::Caller;
 use crate::error::ServiceError;
@@ -72,7 +73,7 @@ impl Service {
         is_in_session: impl Fn() -> bool + Send + Sync,
     ) -> Result<(), ServiceError> {
         let give_up = Instant::now() + CLAIM_WAIT;
-        let mut pause = PAUSE_FIRST;
+        let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_MAX);
         while Instant::now() < give_up {
             let is_in_session = is_in_session();
             let worker = pass.worker.clone();
@@ -81,8 +82,7 @@ impl Service {
             if self.command(|reply| Request::MayRead { worker, key, blob, is_in_session, reply }).await? {
                 return Ok(());
             }
-            sleep(pause).await;
-            pause = (pause * 2).min(PAUSE_MAX);
+            backoff.wait().await;
         }
         Err(ServiceError::NotNeeded)
     }

@@ -6,6 +6,7 @@ pub(crate) mod metrics;
 use std::time::Duration;
 
 use longshore_coordinator::CoordinatorError;
+use longshore_protocol::backoff::Backoff;
 use longshore_protocol::broker::amqp::{AmqpBroker, shown_address};
 use longshore_worker::WorkerError;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -45,7 +46,7 @@ pub(crate) async fn announce(amqp: String, name: &'static str, ready: impl Futur
 }
 
 async fn wait_for_broker(amqp: &str, name: &str) {
-    let mut wait = BROKER_BACKOFF_FIRST;
+    let mut backoff = Backoff::new(BROKER_BACKOFF_FIRST, BROKER_BACKOFF_MAX);
     let mut last_reason = String::new();
     while let Err(error) = AmqpBroker::probe(amqp).await {
         let reason = error.reason();
@@ -56,8 +57,7 @@ async fn wait_for_broker(amqp: &str, name: &str) {
             ));
             reason.clone_into(&mut last_reason);
         }
-        tokio::time::sleep(wait).await;
-        wait = (wait * 2).min(BROKER_BACKOFF_MAX);
+        backoff.wait().await;
     }
 }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bollard::models::ContainerCreateBody;
 use longshore_engine::{ContainerName, EngineError, ErrorClass, ExecMode, WorkerSetup};
+use longshore_protocol::backoff::Backoff;
 use longshore_protocol::job::{Network, Resources};
 use longshore_protocol::{Attempt, ExecutionId, Fence, WorkerId};
 use uuid::Uuid;
@@ -155,21 +156,20 @@ async fn use_supervisors(parts: &Parts) {
 /// Detects IPv6. Retries while the Engine does not respond, and callers that need the execution mode wait meanwhile.
 /// After any other failure, steps run without IPv6.
 async fn find_ipv6(parts: &Parts, worker: &WorkerId) {
-    let mut retry = RETRY_FIRST;
+    let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
     while let Err(error) = parts.ipv6.find(&parts.api, worker).await {
         if !matches!(error, EngineError::Unreachable { .. }) {
             parts.ipv6.set(false);
             tracing::warn!(%error, "it is not known whether the Engine has IPv6: steps do without it");
             return;
         }
-        tokio::time::sleep(retry).await;
-        retry = (retry * 2).min(RETRY_MAX);
+        backoff.wait().await;
     }
 }
 
 /// Starts a container with a supervisor. `Err` says why that does not work.
 async fn try_supervisor(parts: &Parts) -> Result<(), String> {
-    let mut retry = RETRY_FIRST;
+    let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
     let mut tries = 0;
     parts.ipv6.set(true);
     loop {
@@ -188,8 +188,7 @@ async fn try_supervisor(parts: &Parts) -> Result<(), String> {
             return Err(explain(&error, dir, has_selinux(parts).await));
         }
         tracing::debug!(%error, "trying a supervisor again");
-        tokio::time::sleep(retry).await;
-        retry = (retry * 2).min(RETRY_MAX);
+        backoff.wait().await;
     }
 }
 

@@ -8,13 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use longshore_engine::Engine;
+use longshore_protocol::backoff::Backoff;
 use longshore_protocol::http::first_cause;
 use longshore_protocol::link::{self, PROTOCOL, Socket};
 use longshore_protocol::pass::PASS_HEADER;
 use longshore_protocol::process::Tasks;
 use reqwest::header::{CONNECTION, UPGRADE};
 use reqwest::{StatusCode, Upgraded};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::config::{Dial, Relay};
 use crate::remote::pass::Pass;
@@ -40,7 +41,7 @@ pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>) {
 }
 
 async fn keep<E: Engine>(context: &Arc<Context<E>>, orders: &Tasks) {
-    let mut pause = PAUSE_FIRST;
+    let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_MAX);
     loop {
         match timeout(ANSWER_MAX, connect(context)).await.unwrap_or_else(|elapsed| Err(elapsed.into())) {
             Ok(io) => {
@@ -50,15 +51,14 @@ async fn keep<E: Engine>(context: &Arc<Context<E>>, orders: &Tasks) {
                 };
                 let error = link::accept(io, serve).await;
                 tracing::info!(%error, "lost the connection to the coordinator for sandboxes; reconnecting");
-                pause = PAUSE_FIRST;
+                backoff.reset();
             }
-            Err(error) if pause < PAUSE_MAX && pause * 2 >= PAUSE_MAX => {
+            Err(error) if (PAUSE_MAX / 2..PAUSE_MAX).contains(&backoff.pause()) => {
                 tracing::warn!(%error, "cannot connect to the coordinator for sandboxes; retrying");
             }
             Err(error) => tracing::debug!(%error, "cannot connect to the coordinator for sandboxes"),
         }
-        sleep(pause).await;
-        pause = (pause * 2).min(PAUSE_MAX);
+        backoff.wait().await;
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use longshore_engine::{Engine, EngineError};
 use longshore_protocol::EngineId;
+use longshore_protocol::backoff::Backoff;
 use longshore_protocol::process::blocking;
 use tokio::time::{Instant, timeout};
 
@@ -40,7 +41,7 @@ async fn watch_engine<E: Engine>(context: &Context<E>) {
     // whose id comes from its configuration never restarts with that id, so it needs no mark.
     let mut marked = context.config.worker_id.is_some();
     let mut swept = Instant::now();
-    let mut wait = WAIT_FIRST;
+    let mut backoff = Backoff::new(WAIT_FIRST, WAIT_MAX);
     if context.config.findings.is_some() {
         // Delay the first check. The Engine has just responded, and is busy with the first container of a run that may
         // be short.
@@ -55,7 +56,7 @@ async fn watch_engine<E: Engine>(context: &Context<E>) {
                         .inspect_err(|error| tracing::debug!(%error, "cannot mark the Engine as this worker's"))
                         .is_ok();
                 }
-                wait = WAIT_FIRST;
+                backoff.reset();
                 disk_watch::measure(context).await;
                 let returned = set_reachable(context);
                 if returned || swept.elapsed() >= SWEEP_EVERY {
@@ -71,8 +72,7 @@ async fn watch_engine<E: Engine>(context: &Context<E>) {
             }
             Err(ProbeError::Away(error)) => set_unreachable(context, &error),
         }
-        tokio::time::sleep(wait).await;
-        wait = (wait * 2).min(WAIT_MAX);
+        backoff.wait().await;
     }
 }
 

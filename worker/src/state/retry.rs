@@ -5,6 +5,7 @@ use std::time::Duration;
 use backon::{ExponentialBuilder, Retryable as _};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use longshore_engine::{Engine, EngineError, ErrorClass, Image};
+use longshore_protocol::backoff::Backoff;
 use longshore_protocol::broker::{Outgoing, PublishError};
 
 use super::context::Context;
@@ -71,7 +72,7 @@ impl<E: Engine> Context<E> {
     /// Publishes a batch in order, and retries until the broker has confirmed all of it. Returns `false` if the worker
     /// stops first.
     pub(crate) async fn publish_until_confirmed(&self, messages: Vec<Outgoing>, what: &'static str) -> bool {
-        let mut wait = PUBLISH_WAIT_FIRST;
+        let mut backoff = Backoff::new(PUBLISH_WAIT_FIRST, PUBLISH_WAIT_MAX);
         loop {
             let published = tokio::select! {
                 biased;
@@ -90,10 +91,9 @@ impl<E: Engine> Context<E> {
             }
             tokio::select! {
                 biased;
-                () = tokio::time::sleep(wait) => {}
+                () = backoff.wait() => {}
                 () = self.shutdown.stopped.cancelled() => return false,
             }
-            wait = (wait * 2).min(PUBLISH_WAIT_MAX);
         }
     }
 }

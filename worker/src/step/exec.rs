@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use longshore_engine::clock::{now_ms, since_ms};
 use longshore_engine::{CommandSpec, ContainerName, Engine, EngineError, Exit, ExitStatus, Hit, Running};
+use longshore_protocol::backoff::Backoff;
 use longshore_protocol::event::{Event, Started};
 use longshore_protocol::features::Features;
 use longshore_protocol::process::watch;
@@ -107,7 +108,7 @@ async fn start_when_free<E: Engine>(
     task: &mut Task,
 ) -> Result<Result<Running, EngineError>, End> {
     let limit = Duration::from_millis(task.job.spec.timeout_ms);
-    let mut wait = BUSY_WAIT_FIRST;
+    let mut backoff = Backoff::new(BUSY_WAIT_FIRST, BUSY_WAIT_MAX);
     let mut busy_since = None;
     loop {
         let lease = exclusive::wait_for_go(context, task).await?;
@@ -122,8 +123,7 @@ async fn start_when_free<E: Engine>(
             let reason = format!("the cache {path} was still in use after {limit:?}, the step's `timeout`");
             return Err(End::error(reason).outside());
         }
-        unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Exec, tokio::time::sleep(wait)).await?;
-        wait = (wait * 2).min(BUSY_WAIT_MAX);
+        unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Exec, backoff.wait()).await?;
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use longshore_engine::namespace_metrics::MADE;
 use longshore_engine::{EngineError, ErrorClass, WorkerSetup};
+use longshore_protocol::backoff::Backoff;
 use longshore_protocol::process::blocking;
 
 use super::holder::{Found, Holder, Use, name};
@@ -59,7 +60,7 @@ impl Namespaces {
     /// Keeps the pool at its configured size. Runs until [`end`](Self::end), or until it is dropped.
     pub(crate) async fn fill(&self) {
         let Some(duty) = self.supervisors.duty() else { return };
-        let mut retry = RETRY_FIRST;
+        let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
         let mut adopting = true;
         loop {
             let began = Instant::now();
@@ -74,7 +75,7 @@ impl Namespaces {
             match worked {
                 Ok(true) => {
                     adopting = false;
-                    retry = RETRY_FIRST;
+                    backoff.reset();
                     tokio::time::sleep(began.elapsed() * REST).await;
                 }
                 Ok(false) => {
@@ -84,9 +85,9 @@ impl Namespaces {
                     }
                 }
                 Err(error) => {
-                    tracing::warn!(%error, wait_ms = retry.as_millis(), "no network namespace could be kept ready");
-                    tokio::time::sleep(retry).await;
-                    retry = (retry * 2).min(RETRY_MAX);
+                    let wait_ms = backoff.pause().as_millis();
+                    tracing::warn!(%error, wait_ms, "no network namespace could be kept ready");
+                    backoff.wait().await;
                 }
             }
         }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use longshore_engine::clock::since_ms;
 use longshore_engine::scratch::CHUNK_BYTES;
 use longshore_engine::{Engine, EngineError, Extract, Extracted};
+use longshore_protocol::backoff::Backoff;
 use longshore_protocol::features::{OutputFiles, Outputs};
 use longshore_protocol::{InfraStage, Outcome};
 use tokio::time::{Instant, sleep};
@@ -209,7 +210,7 @@ async fn begin_archive<E: Engine>(context: &Context<E>, logs: &[Log]) -> Result<
 /// behind.
 async fn upload<E: Engine>(context: &Context<E>, task: &mut Task, archive: &Archive) -> Result<Stored, RemoteError> {
     let began = Instant::now();
-    let mut pause = UPLOAD_WAIT_FIRST;
+    let mut backoff = Backoff::new(UPLOAD_WAIT_FIRST, UPLOAD_WAIT_MAX);
     loop {
         match context
             .blobs
@@ -218,11 +219,10 @@ async fn upload<E: Engine>(context: &Context<E>, task: &mut Task, archive: &Arch
             .await
         {
             Err(RemoteError::Transient { reason, wait }) if began.elapsed().saturating_add(wait) < UPLOAD_PATIENCE => {
-                if pause == UPLOAD_WAIT_FIRST {
+                if backoff.pause() == UPLOAD_WAIT_FIRST {
                     task.note(&format!("the upload of the outputs is tried again: {reason}")).await;
                 }
-                sleep(pause.max(wait)).await;
-                pause = (pause * 2).min(UPLOAD_WAIT_MAX);
+                sleep(backoff.advance().max(wait)).await;
             }
             answer => return answer,
         }

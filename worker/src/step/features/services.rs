@@ -6,10 +6,11 @@ use futures_util::future::{join_all, try_join_all};
 use longshore_engine::clock::since_ms;
 use longshore_engine::{ContainerName, Engine, EngineError, Probed, ServiceExit};
 use longshore_protocol::InfraStage;
+use longshore_protocol::backoff::Backoff;
 use longshore_protocol::features::Service;
 use longshore_protocol::job::Network;
 use longshore_protocol::observed::{LimitHit, LimitKind};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::{builds, network, pins};
 use crate::state::context::Context;
@@ -144,7 +145,7 @@ async fn wait_until_ready<E: Engine>(
     let failed = |what| Err(NotReady::Service { name: name.clone(), what });
     let began = Instant::now();
     let limit = Duration::from_millis(*ready_timeout_ms);
-    let mut pause = PROBE_PAUSE_FIRST;
+    let mut backoff = Backoff::new(PROBE_PAUSE_FIRST, PROBE_PAUSE_MAX);
     loop {
         let probed = context.retrying("probe_service", || context.engine.probe_service(step, name, probe)).await;
         let Probed::NotReady(answer) = probed.map_err(NotReady::Engine)? else { return Ok(()) };
@@ -154,8 +155,7 @@ async fn wait_until_ready<E: Engine>(
         if began.elapsed() >= limit {
             return failed(format!("was not ready after {limit:?}: {}", answer.trim()));
         }
-        sleep(pause).await;
-        pause = (pause * 2).min(PROBE_PAUSE_MAX);
+        backoff.wait().await;
     }
 }
 
