@@ -16,6 +16,7 @@ from pathlib import Path
 from urllib.parse import quote
 
 import requests
+from requests.adapters import HTTPAdapter
 
 from .wait import TIMEOUT_S, until
 
@@ -71,10 +72,18 @@ def check_no_container_left(worker: str, member: Member) -> None:
     assert left == [], f"the worker was terminated and has left containers; see {member.process.log}"
 
 
+class OwnAddress(HTTPAdapter):
+    """Connects from an address that no test has had locked out for guessing tokens."""
+
+    def init_poolmanager(self, *arguments: object, **settings: object) -> None:
+        super().init_poolmanager(*arguments, source_address=("127.0.0.99", 0), **settings)
+
+
 class Coordinator:
     def __init__(self, member: Member) -> None:
         self.member, self.http = member, requests.Session()
         self.url = member.address()
+        self.http.mount(self.url, OwnAddress())
         if token := member.env.get("LONGSHORE_TOKEN"):
             self.http.headers["Authorization"] = f"Bearer {token}"
 
