@@ -57,6 +57,8 @@ pub(crate) struct Supervisor {
     pub(crate) deferred: VecDeque<ToSupervisor>,
     pub(crate) end: Option<End>,
     speak_at_ms: u64,
+    /// Whether the last flush has made room in a full queue. No event announces the output that was held back.
+    has_made_room: bool,
     scratch: Vec<u8>,
 }
 
@@ -83,6 +85,7 @@ impl Supervisor {
             deferred: VecDeque::new(),
             end: None,
             speak_at_ms: 0,
+            has_made_room: false,
             scratch: vec![0; OUTPUT_BYTES_MAX],
         })
     }
@@ -129,11 +132,13 @@ impl Supervisor {
         }
         self.send_output();
         self.show_life(now_ms);
+        let was_full = !self.link.has_room();
         if self.link.flush().is_err() {
             // Before disconnecting, read any messages that the worker sent before it closed the connection.
             while matches!(self.receive(), Ok(true)) {}
             self.disconnect();
         }
+        self.has_made_room = was_full && self.link.has_room();
         let orphaned = self.orphan_at_ms().is_some_and(|at| now_ms >= at);
         self.end.or(orphaned.then_some(End::Orphaned))
     }
@@ -149,7 +154,7 @@ impl Supervisor {
         });
         // Do not wait in `poll` if the command has exited and its pipes still have to be drained.
         let at_once = self.command.as_ref().is_some_and(Command::is_draining) && streams.iter().any(Option::is_some);
-        let timeout_ms = if at_once { 0 } else { self.timeout_ms() };
+        let timeout_ms = if at_once || self.has_made_room { 0 } else { self.timeout_ms() };
 
         let mut fds = Vec::with_capacity(4);
         fds.push(PollFd::new(&self.signals, PollFlags::IN));
