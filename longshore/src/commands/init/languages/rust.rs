@@ -48,34 +48,35 @@ optional=$(awk -F '|' -v here="($(pwd -P))" -v skip=" $skip " '{
 /// show that it needs a nightly compiler, other features, a system library or another profile.
 const TEST_FEATURES: &str = r#"builds() { cargo test --no-run --color never "$@" 2>~/build.log && cat ~/build.log; }
 passes() { cargo test --no-fail-fast "$@"; }
+# Cargo links doctests only when it runs them.
+unlinked='undefined (symbol|reference)|find (library )?-l'
+links() { builds "$@" && { passes --doc --color never "$@" >~/build.log 2>&1 || ! grep -qE "$unlinked" ~/build.log; }; }
 without_defaults() {
   dir=$(sed -n "s/.*|$package v[^/]*(\(.*\)).*/\1/p" ~/all | head -n 1)
   "$1" --manifest-path "$dir/Cargo.toml" --package "$package" --no-default-features --features "${feature#*/}"
 }
 if [ -n "$optional" ] && [ -z "$skip" ] && builds --workspace --all-features; then
-  passes --workspace --all-features
-else
-  # Features that conflict are tested apart.
-  together=''
-  for entry in $optional; do
-    package=${entry%:*} feature=${entry#*:}
-    if builds --workspace --features "$together $feature"; then
-      together="$together $feature"
-    elif builds --workspace --features "$feature"; then
-      passes --workspace --features "$feature"
-    elif without_defaults builds; then
-      without_defaults passes
-    elif grep -E -m 1 -e 'E0554|\| +compile_error!|failed to run custom build command' \
-      -e 'undefined (symbol|reference)|find (library )?-l' ~/build.log; then
-      echo "The feature $feature is not tested, because it cannot be built here."
-    else
-      cat ~/build.log
-      echo "The feature $feature does not compile. If that is expected, add it to 'skip' in the pipeline."
-      exit 1
-    fi
-  done
-  [ -z "$together" ] || passes --workspace --features "$together"
-fi"#;
+  if passes --workspace --all-features; then optional=''; elif links --workspace --all-features; then exit 101; fi
+fi
+# Features that conflict are tested apart.
+together=''
+for entry in $optional; do
+  package=${entry%:*} feature=${entry#*:}
+  if links --workspace --features "$together $feature"; then
+    together="$together $feature"
+  elif links --workspace --features "$feature"; then
+    passes --workspace --features "$feature"
+  elif without_defaults links; then
+    without_defaults passes
+  elif grep -E -m 1 -e 'E0554|\| +compile_error!|failed to run custom build command' -e "$unlinked" ~/build.log; then
+    echo "The feature $feature is not tested, because it cannot be built here."
+  else
+    cat ~/build.log
+    echo "The feature $feature does not compile. If that is expected, add it to 'skip' in the pipeline."
+    exit 1
+  fi
+done
+[ -z "$together" ] || passes --workspace --features "$together""#;
 
 pub(super) fn recipe(project: &Project) -> Result<Recipe, Failure> {
     let manifest = project.toml("Cargo.toml")?;
