@@ -73,7 +73,7 @@ impl Images for FakeEngine {
             let volumes: Map<_, _> = image.volumes.iter().map(|path| (path.clone(), json!({}))).collect();
             let config = json!({"config": {"Volumes": volumes}, "rootfs": {"type": "layers", "diff_ids": layers}});
             Layered {
-                digest: None,
+                digest: reference.starts_with("registry/").then(|| format!("sha256:{}", "0".repeat(64))),
                 image: state.described(id),
                 layers,
                 config: config.to_string().into(),

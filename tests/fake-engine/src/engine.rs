@@ -170,7 +170,8 @@ impl Containers for FakeEngine {
             return Err(EngineError::CannotStart { reason: "an empty command".to_owned(), exit: None });
         }
         let no_image = || EngineError::NoImage { reference: spec.image.clone(), reason: "it is not here".to_owned() };
-        let base = state.image(&spec.image).ok_or_else(no_image)?.clone();
+        let base = state.image(&spec.image).or_else(|| state.images.get(state.id_of(&spec.image)?));
+        let base = base.ok_or_else(no_image)?.clone();
         if state.containers.contains_key(&spec.name) {
             return Err(EngineError::Exists { name: spec.name.to_string() });
         }
@@ -214,19 +215,27 @@ impl Containers for FakeEngine {
             run.kill.cancel();
             run.over().await;
         }
-        self.lock().containers.remove(container);
+        let mut state = self.lock();
+        state.containers.remove(container);
+        let of_members = container.service("");
+        for (name, mut member) in state.containers.extract_if(.., |name, _| name.as_str().starts_with(&of_members)) {
+            member.die(gone(&name));
+        }
         Ok(())
     }
 
     async fn containers(&self) -> Result<Vec<ContainerName>, EngineError> {
-        Ok(self.enter("containers").await?.containers.keys().cloned().collect())
+        let state = self.enter("containers").await?;
+        // The names of a sandbox's services do not parse. They are removed with their main container.
+        Ok(state.containers.keys().filter_map(|name| ContainerName::parse(name.as_str())).collect())
     }
 }
 
 impl Commands for FakeEngine {
-    /// Fake commands make no network connections.
     async fn connections(&self, _: &ContainerName) -> Result<longshore_engine::Connections, EngineError> {
-        Err(EngineError::CannotStart { reason: "the fake Engine has no network".to_owned(), exit: None })
+        drop(self.enter("connections").await?);
+        let listening = crate::network::listen().await;
+        listening.map_err(|error| EngineError::CannotStart { reason: error.to_string(), exit: None })
     }
 
     async fn inject(
@@ -254,6 +263,7 @@ impl Commands for FakeEngine {
         let mut state = self.enter("start").await?;
         let fault = state.faults.next_error("exit");
         let flags = state.flags.subscribe();
+        let command = &CommandSpec { argv: state.faults.script.rewritten(&command.argv), ..command.clone() };
         let container = state.container(name)?;
         match container.phase {
             Phase::Idle => {}

@@ -6,6 +6,8 @@ use std::time::Duration;
 use longshore_engine::EngineError;
 use longshore_protocol::process::watch;
 
+use crate::sandboxes::script::Script;
+
 /// The pending faults, keyed by the method's name in [`Engine`](longshore_engine::Engine).
 #[derive(Debug, Default)]
 pub(crate) struct Faults {
@@ -18,6 +20,7 @@ pub(crate) struct Faults {
     pub(crate) calls: HashMap<&'static str, u64>,
     pub(crate) holds: HashMap<&'static str, Gate>,
     pub(crate) durations: HashMap<&'static str, Duration>,
+    pub(crate) script: Script,
 }
 
 impl Faults {

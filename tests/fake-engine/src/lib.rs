@@ -2,7 +2,8 @@
 //! no time. It passes the contract suite that Docker passes (`worker/docker/tests/engine/contract`).
 //!
 //! Containers have files in memory, commands are interpreted ([`shell`] describes the language), and snapshots copy the
-//! files. Its registry has every image, except those whose repository ends in `missing`.
+//! files. Its registry has every image, except those whose repository ends in `missing`. Only images below `registry/`
+//! have a digest.
 //!
 //! Commands and their supervisors run on the tokio runtime in which the Engine was created, and use its clock, which
 //! may be paused. They therefore outlive a worker, which dies when its own runtime ends. The worker's containers are
@@ -13,7 +14,8 @@
 //! 3. [`machine`] runs commands, each a [`run`] with its output and exit;
 //! 4. a [`container`] has [`files`] and a [`process`], which [`parser`], [`shell`] and [`programs`] interpret;
 //! 5. [`provide`] gives a command its secrets and caches, and [`extract`] packs its outputs;
-//! 6. [`sandboxes`] take calls in place of a command.
+//! 6. [`sandboxes`] take calls in place of a command, unless their supervisors are [`played`] by a test;
+//! 7. a command's [`network`] has sockets, but no traffic.
 
 mod build;
 mod container;
@@ -25,7 +27,9 @@ mod files;
 mod image;
 mod layers;
 mod machine;
+mod network;
 mod parser;
+mod played;
 mod process;
 mod programs;
 mod provide;
@@ -38,3 +42,5 @@ mod state;
 
 pub use self::control::Hold;
 pub use self::engine::FakeEngine;
+pub use self::played::{Caller, Played, Supervisors};
+pub use self::sandboxes::script::{Frame, ReceivedCall, Scripted};

@@ -70,7 +70,7 @@ impl Process {
     ) -> Result<Self, EngineError> {
         let program = command.argv.first().map_or("", String::as_str);
         let base = program.strip_prefix("/bin/").unwrap_or(program);
-        if base != "sh" && !PROGRAMS.contains(&base) {
+        if !matches!(base, "sh" | "bash") && !PROGRAMS.contains(&base) {
             let directory = lock(&files).get(&Files::resolve("", program)).is_some();
             let (words, exit) =
                 if directory { ("permission denied", 126) } else { ("executable file not found in $PATH", 127) };

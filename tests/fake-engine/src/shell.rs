@@ -1,8 +1,8 @@
 //! The commands of a container: a small shell language for tests.
 //!
-//! A command is an argv, or a script behind `sh … -c` (`-e` is honoured). In a script: commands ended by newlines,
-//! `;`, `&&`, `||` or `&`; quotes, `\`, comments; `$X`, `${X}`, `$?`; `X=value` and `export X=value`; `> f`, `>> f`,
-//! `2> f`, `>&2`, `2>&1`; and these commands:
+//! A command is an argv, or a script behind `sh … -c` or `bash … -c` (`-e` is honoured). In a script: commands ended
+//! by newlines, `;`, `&&`, `||` or `&`; quotes, `\`, comments; `$X`, `${X}`, `$?`; `X=value` and `export X=value`;
+//! `> f`, `>> f`, `2> f`, `>&2`, `2>&1`; and these commands:
 //!
 //! | command | |
 //! |---|---|
@@ -35,7 +35,7 @@ use crate::programs::seconds;
 impl Process {
     pub(crate) async fn run_argv(&mut self) -> Stop {
         let argv = self.argv.clone();
-        let is_shell = matches!(argv[0].as_str(), "sh" | "/bin/sh");
+        let is_shell = matches!(argv[0].as_str(), "sh" | "/bin/sh" | "bash" | "/bin/bash");
         let script = argv.iter().position(|arg| arg == "-c").filter(|_| is_shell).and_then(|at| argv.get(at + 1));
         let result = match script {
             Some(script) => {

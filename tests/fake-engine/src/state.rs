@@ -15,6 +15,7 @@ use crate::container::{Container, Phase};
 use crate::faults::Faults;
 use crate::files::{Files, Node};
 use crate::image::Image;
+use crate::played::Supervisors;
 
 #[derive(Debug, Default)]
 pub(crate) struct EngineState {
@@ -38,6 +39,8 @@ pub(crate) struct EngineState {
     /// The flags that a test has raised.
     pub(crate) flags: watch::Sender<BTreeSet<String>>,
     pub(crate) faults: Faults,
+    /// Set if a test plays the supervisors of the sandboxes.
+    pub(crate) played: Option<Supervisors>,
     /// The subscribers to snapshot changes.
     pub(crate) watches: Vec<mpsc::Sender<SnapshotChange>>,
     /// When each snapshot was last used: the number from `made`, and the time of day.

@@ -113,9 +113,9 @@ impl Fleet {
         run
     }
 
-    /// A run as it is now.
+    /// A run of any tenant, as it is now.
     pub async fn run(&self, run: RunId) -> RunView {
-        self.get(&format!("/v1/runs/{run}")).await.ok().parse()
+        self.get(&format!("/v1/runs/{run}?tenant=*")).await.ok().parse()
     }
 
     /// Waits until a run has settled.
@@ -126,7 +126,7 @@ impl Fleet {
 
     /// The runs of all tenants, newest first. `query` holds filters of `GET /v1/runs`, such as `sandboxes=true`.
     pub async fn runs(&self, query: &str) -> Vec<RunSummary> {
-        let list: RunList = self.get(&format!("/v1/runs?limit=1000&{query}")).await.ok().parse();
+        let list: RunList = self.get(&format!("/v1/runs?tenant=*&limit=1000&{query}")).await.ok().parse();
         assert!(list.next.is_none(), "the fleet has more runs than one page holds");
         list.runs
     }
@@ -137,7 +137,7 @@ impl Fleet {
     }
 
     pub(crate) async fn request_log(&self, run: RunId, query: &[(&str, &str)]) -> Answer {
-        let request = self.request(Method::GET, &format!("/v1/runs/{run}/logs"));
+        let request = self.request(Method::GET, &format!("/v1/runs/{run}/logs?tenant=*"));
         Answer::of(request.query(query).header("accept", "text/plain")).await.ok()
     }
 }

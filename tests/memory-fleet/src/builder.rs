@@ -13,7 +13,7 @@ use longshore_worker::{BlobSource, Relay};
 
 use crate::{CoordinatorConfig, Fleet, WorkerConfig};
 
-/// The token that has every scope and sees every tenant. The workers use it too.
+/// The token that has every scope. It sees other tenants if the query has `tenant=*`. The workers use it too.
 pub const ADMIN_TOKEN: &str = "admin-token";
 
 /// The image of the sandbox template `base`.

@@ -36,7 +36,7 @@ impl Fleet {
     async fn end_sandboxes(&self) -> bool {
         for open in self.runs("sandboxes=true").await.iter().filter(|run| run.outcome.is_none() && !run.cancelling) {
             // The answer does not matter: the run may have settled meanwhile, and otherwise the next look finds it.
-            self.post(&format!("/v1/runs/{}/cancel", open.run), &json!({})).await;
+            self.post(&format!("/v1/runs/{}/cancel?tenant=*", open.run), &json!({})).await;
         }
         self.runs("").await.iter().all(|run| run.outcome.is_some())
     }

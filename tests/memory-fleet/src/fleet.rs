@@ -43,7 +43,11 @@ impl Fleet {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let port = reserve_port();
         let site = Site { dir: dir.path().to_owned(), address: port.local_addr().expect("the socket is bound") };
-        let host = |index| Host { engine: FakeEngine::new(format!("engine-{index}")), worker: None };
+        let host = |index| {
+            let engine = FakeEngine::new(format!("engine-{index}"));
+            engine.rewrite_commands(crate::templates::without_bash);
+            Host { engine, worker: None }
+        };
         let hosts = (0..settings.workers).map(host).collect();
         // No connection is kept, because a restart of the coordinator would break it under a later request.
         let client = longshore_protocol::http::plain().no_proxy().pool_max_idle_per_host(0);

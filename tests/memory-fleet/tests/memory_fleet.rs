@@ -1,7 +1,7 @@
 //! The harness itself works.
 
 use longshore_core::view::RunOutcome;
-use longshore_memory_fleet::Fleet;
+use longshore_memory_fleet::{Fleet, Scope};
 use serde_json::json;
 
 const HELLO: &str = "name: p\nsteps: [{name: a, image: i, run: echo hello}]";
@@ -21,10 +21,13 @@ async fn a_fleet_runs_pipelines_before_and_after_its_restarts() {
 
 #[tokio::test]
 async fn the_checker_ends_the_sandboxes_of_every_tenant() {
-    let scopes = [longshore_memory_fleet::Scope::Sandbox];
-    let fleet = Fleet::builder().sandboxes().token("key", "team", &scopes).start().await;
-    let request = fleet.anonymous(reqwest::Method::POST, "/e2b/sandboxes").header("x-api-key", "key");
-    longshore_memory_fleet::Answer::of(request.json(&json!({ "templateID": "base" }))).await.ok();
+    let fleet = Fleet::builder().sandboxes().token("key", "team", &[Scope::Sandbox]).start().await;
+    let api = fleet.e2b_as("key");
+    let built = api.build("t", &json!({ "steps": [{ "type": "RUN", "args": ["echo built > /tmp/f"] }] })).await;
+    assert_eq!(built["status"], "ready", "{built}");
+    let services = json!({ "db": { "image": "db", "command": ["await", "never"] } });
+    let sandbox = api.create(&json!({ "templateID": "t", "longshore": { "services": services } })).await;
+    assert_eq!(sandbox.run("cat /tmp/f").await, "built\n");
     assert_eq!(fleet.runs("sandboxes=true").await.len(), 1);
     fleet.check_and_stop().await;
 }
