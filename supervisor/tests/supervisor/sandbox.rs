@@ -13,6 +13,7 @@ use longshore_supervisor::wire::{
     Acked, Clean, Cleaned, CommandState, Decoder, Exit, FromSupervisor, Offsets, StartCommand, Stream, SupervisorHello,
     ToSupervisor, VERSION, WorkerHello, encode,
 };
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 /// How long to wait for an answer. Only a test that fails waits so long.
@@ -137,13 +138,27 @@ impl Sandbox {
     pub(crate) fn exit_status(&mut self) -> ExitStatus {
         self.child.wait().unwrap()
     }
+
+    /// The id of process 1 on the host. `None` before `unshare` has started that process, and after its end.
+    fn process_1(&mut self) -> Option<Pid> {
+        // After `unshare` has been reaped, its id may belong to another process.
+        if !matches!(self.child.try_wait(), Ok(None)) {
+            return None;
+        }
+        let unshare = self.child.id();
+        let children = fs::read_to_string(format!("/proc/{unshare}/task/{unshare}/children")).ok()?;
+        Pid::from_raw(children.trim().parse().ok()?)
+    }
 }
 
 impl Drop for Sandbox {
     fn drop(&mut self) {
-        // Because of `--kill-child`, this also kills process 1, and therefore every process in the container. The child
-        // may have exited already.
-        let _ = self.child.kill();
+        // `--kill-child` is not enough: the kernel forgets that request when the supervisor changes its effective user.
+        // Killing process 1 kills every process in the container, and `unshare` exits only after all have ended.
+        let killed = self.process_1().is_some_and(|pid| kill_process(pid, Signal::KILL).is_ok());
+        if !killed {
+            let _ = self.child.kill();
+        }
         let _ = self.child.wait();
     }
 }
