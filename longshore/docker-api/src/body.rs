@@ -172,3 +172,6 @@ impl<'a> Visitor<'a> for Members {
         std::iter::from_fn(|| map.next_entry().transpose()).collect()
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -314,3 +314,6 @@ pub(crate) async fn patiently<T, F: Future<Output = Result<T>>>(request: impl Fn
         sleep(PAUSE).await;
     }
 }
+
+#[cfg(test)]
+mod tests;

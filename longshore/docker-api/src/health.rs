@@ -150,3 +150,41 @@ fn record(container: &Container, result: HealthcheckResult, counts: bool, retrie
         container.report(&format!("health_status: {after}"));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn check(own: Value, of_image: Value) -> Result<Option<Check>> {
+        complete(&mut serde_json::from_value(own).unwrap(), serde_json::from_value(of_image).unwrap(), &[])
+    }
+
+    #[test]
+    fn a_zero_or_an_empty_test_leaves_the_field_to_the_image() {
+        let own = json!({ "Test": [], "Interval": 0, "Timeout": 7_000_000, "Retries": 1 });
+        let of_image = json!({ "Test": ["CMD", "probe"], "Interval": 90_000_000, "Timeout": 1, "StartPeriod": 0 });
+        let test = vec!["probe".to_owned()];
+        let expected =
+            Check { test, interval_ms: 90, timeout_ms: 7, start_period_ms: 0, start_interval_ms: 5000, retries: 1 };
+        assert_eq!(check(own, of_image).unwrap(), Some(expected));
+    }
+
+    #[test]
+    fn either_side_can_have_the_check_and_the_request_can_disable_it() {
+        let probe = json!({ "Test": ["CMD", "probe"] });
+        assert!(check(probe.clone(), Value::Null).unwrap().is_some());
+        assert!(check(Value::Null, probe.clone()).unwrap().is_some());
+        assert_eq!(check(json!({ "Test": ["NONE"] }), probe).unwrap(), None);
+        assert_eq!(check(Value::Null, Value::Null).unwrap(), None);
+    }
+
+    #[test]
+    fn a_time_below_a_millisecond_is_refused() {
+        for nanos in [999_999, -1_000_000] {
+            let error = check(json!({ "Interval": nanos }), Value::Null).unwrap_err();
+            assert_eq!(error.to_string(), "`Interval` of `Healthcheck` cannot be less than 1000000");
+        }
+    }
+}

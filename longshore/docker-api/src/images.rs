@@ -92,3 +92,67 @@ pub(crate) fn familiar(reference: &str) -> String {
     let name = if registry == DEFAULT_REGISTRY { path.trim_start_matches("library/") } else { reference };
     if path.contains(':') { name.to_owned() } else { format!("{name}:latest") }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ID: &str = "sha256:0123456789abcdef";
+
+    fn image(id: &str) -> ImageInspect {
+        ImageInspect { id: Some(id.to_owned()), ..ImageInspect::default() }
+    }
+
+    /// One image with the names `a:latest` and `own:1`, and another one.
+    fn images() -> Images {
+        let mut images = Images::default();
+        images.remember("a", "a:latest".to_owned(), image(ID));
+        images.remember("own:1", "a:latest".to_owned(), image(ID));
+        images.remember("0@sha256:ff", "0@sha256:ff".to_owned(), image("sha256:fedcba9876543210"));
+        images
+    }
+
+    #[test]
+    fn a_familiar_name_has_a_tag_and_no_prefix_of_docker_hub() {
+        for (reference, expected) in [
+            ("docker.io/library/alpine", "alpine:latest"),
+            ("docker.io/some/tool:1", "some/tool:1"),
+            ("localhost:5000/library/tool", "localhost:5000/library/tool:latest"),
+        ] {
+            assert_eq!(familiar(reference), expected);
+        }
+    }
+
+    #[test]
+    fn a_tag_and_twelve_digits_of_an_id_stand_for_the_reference_that_was_pulled() {
+        let images = images();
+        for name in ["a", "own:1", ID, "0123456789ab"] {
+            assert_eq!(images.reference(name), "a:latest");
+            assert_eq!(images.find(name).unwrap().repo_tags.unwrap(), ["a:latest", "own:1"]);
+        }
+        for name in ["0123456789a", "0123456789aa", "b"] {
+            assert_eq!(images.reference(name), format!("{name}:latest"));
+            assert_eq!(images.find(name), None);
+        }
+        let digests: Vec<_> = images.all().into_iter().map(|image| image.repo_digests.unwrap()).collect();
+        assert_eq!(digests, [vec![], vec!["0@sha256:ff"]]);
+    }
+
+    #[test]
+    fn the_id_that_another_host_has_for_a_reference_finds_the_same_image() {
+        let mut images = images();
+        let other = "sha256:aaaaaaaaaaaaaaaa";
+        images.remember(other, "a:latest".to_owned(), image(other));
+        assert_eq!(images.find(other).unwrap().id.unwrap(), ID);
+        assert_eq!(images.all().len(), 2);
+    }
+
+    #[test]
+    fn an_id_with_several_names_is_forgotten_only_by_force() {
+        let mut images = images();
+        assert!(images.forget(ID, false).unwrap_err().to_string().contains("must be forced"));
+        assert_eq!(images.forget(ID, true).unwrap(), ["a:latest", "own:1"]);
+        assert_eq!(images.forget("a", true).unwrap_err().to_string(), "No such image: a:latest");
+        assert_eq!(images.forget("fedcba987654", false).unwrap(), ["0@sha256:ff"]);
+    }
+}

@@ -73,3 +73,32 @@ impl Lines {
         self.0.iter_mut().filter_map(Option::take).collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn push(lines: &mut Lines, kind: Kind, text: &str) -> Vec<String> {
+        texts(lines.push(&Piece { kind, time: Timestamp::UNIX_EPOCH, bytes: text.into() }))
+    }
+
+    fn texts(pieces: Vec<Piece>) -> Vec<String> {
+        pieces.into_iter().map(|piece| String::from_utf8(piece.bytes).unwrap()).collect()
+    }
+
+    #[test]
+    fn each_stream_has_its_own_unfinished_line() {
+        let mut lines = Lines::default();
+        assert_eq!(push(&mut lines, Kind::Data, "a\nb"), ["a\n"]);
+        assert_eq!(push(&mut lines, Kind::Stderr, "x\ny"), ["x\n"]);
+        assert_eq!(push(&mut lines, Kind::Data, "c\nd\ne"), ["bc\n", "d\n"]);
+        assert_eq!(texts(lines.finish()), ["e", "y"]);
+    }
+
+    #[test]
+    fn a_line_ends_at_sixteen_kibibytes() {
+        let mut lines = Lines::default();
+        assert!(push(&mut lines, Kind::Data, &"a".repeat(16_383)).is_empty());
+        assert_eq!(push(&mut lines, Kind::Data, "a"), ["a".repeat(16_384)]);
+    }
+}

@@ -149,3 +149,24 @@ pub(crate) fn not_started(failure: &Failure, program: &str) -> (String, i64) {
     };
     (format!("unable to start container process: exec: {program:?}: {why}: unknown"), code)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_start_gets_the_words_and_the_exit_code_of_runc() {
+        let explain = |reason: &str| not_started(&Cause::Invalid.because(reason), "x");
+        for (reason, why, code) in [
+            ("x: not found in PATH", "executable file not found in $PATH", 127),
+            ("x: no such file or directory", "stat x: no such file or directory", 127),
+            ("x: Permission denied (os error 13)", "permission denied", 126),
+        ] {
+            assert_eq!(
+                explain(reason),
+                (format!(r#"unable to start container process: exec: "x": {why}: unknown"#), code)
+            );
+        }
+        assert_eq!(explain("no such user"), ("no such user".to_owned(), 128));
+    }
+}

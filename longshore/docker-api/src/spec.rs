@@ -243,3 +243,6 @@ pub(crate) fn signal(text: &str) -> Result<u8> {
     let found = SIGNALS.split(' ').zip(1..).find(is_meant);
     found.map(|(_, number)| number).ok_or_else(|| Error::invalid(format!("invalid signal: {text}")))
 }
+
+#[cfg(test)]
+mod tests;

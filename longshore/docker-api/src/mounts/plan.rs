@@ -168,3 +168,6 @@ impl Plan {
         removals.into_iter().rev().chain(copies).collect()
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -185,3 +185,6 @@ fn record(path: &RelativePath, copied: Option<Copied>, source: &mut Replica, des
     destination.set(path, copied.map(|it| it.copy));
     destination.agree(path, copied.map(|it| it.copy));
 }
+
+#[cfg(test)]
+mod tests;

@@ -147,3 +147,6 @@ fn named_volume(name: &str) -> Error {
 fn not_served(what: &str) -> Error {
     Error::invalid(format!("Longshore does not serve {what}"))
 }
+
+#[cfg(test)]
+mod tests;

@@ -65,3 +65,34 @@ fn without_links(path: &Path) -> io::Result<PathBuf> {
         (resolved, ..) => resolved,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    #[test]
+    fn a_source_must_lie_in_an_allowed_directory_after_its_links_are_resolved() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path().canonicalize().unwrap();
+        let [allowed, outside] = ["allowed", "allowed-not"].map(|name| root.join(name));
+        for path in [&allowed, &outside] {
+            std::fs::create_dir(path).unwrap();
+        }
+        symlink(&outside, allowed.join("out")).unwrap();
+        symlink(&allowed, outside.join("in")).unwrap();
+        let sources = Sources { allowed: vec![allowed.clone()], users: Mutex::default() };
+        let refusal = |path: &Path, creates| sources.open(path, creates).err().unwrap().to_string();
+
+        assert_eq!(sources.open(&outside.join("in/new/deep"), true).unwrap().real, allowed.join("new/deep"));
+        assert!(allowed.join("new/deep").is_dir());
+        for path in [outside.join("new"), allowed.join("out/new"), allowed.join("../allowed-not/new")] {
+            let expected = format!("Longshore does not mount {}/new, which is outside", outside.display());
+            assert!(refusal(&path, true).starts_with(&expected), "{}", path.display());
+        }
+        assert!(!outside.join("new").exists());
+        let missing = allowed.join("missing");
+        assert_eq!(refusal(&missing, false), format!("bind source path does not exist: {}", missing.display()));
+    }
+}

@@ -73,3 +73,34 @@ fn project(all: &[Mount], binds: &[Arc<Bind>]) -> io::Result<Vec<u8>> {
     }
     tar.into_inner()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mounts::{Mounts, Sources};
+    use crate::spec::Spec;
+
+    #[test]
+    fn the_project_has_an_empty_entry_for_each_bind_mount_and_for_each_mount_point_within_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let source = directory.path().display();
+        std::fs::write(directory.path().join("file"), "text").unwrap();
+        let binds = [format!("{source}:/a:ro"), format!("{source}/file:/a/file"), "/a/volume".to_owned()];
+        let spec = Spec::read(&json!({ "HostConfig": { "Binds": binds } }), &[]).unwrap();
+        let Mounts { all, binds, .. } = Mounts::open(&spec, &Sources::new(&[]), "box").unwrap();
+
+        let tar = project(&all, &binds).unwrap();
+        let outline = |entry: tar::Entry<'_, _>| {
+            format!("{} {:?} {}", entry.path().unwrap().display(), entry.header().entry_type(), entry.size())
+        };
+        let entries: Vec<_> = tar::Archive::new(&tar[..]).entries().unwrap().map(|it| outline(it.unwrap())).collect();
+        assert_eq!(entries, ["0 Directory 0", "0/file Regular 0", "0/volume Directory 0", "1 Regular 0"]);
+        let expected = json!([
+            { "type": "volume", "target": "/a/volume", "read_only": false },
+            { "type": "bind", "source": "./0", "target": "/.longshore-mount-0" },
+            { "type": "bind", "source": "./0", "target": "/a", "read_only": true },
+            { "type": "bind", "source": "./1", "target": "/a/file" },
+        ]);
+        assert_eq!(json!(in_compose(&all, &binds)), expected);
+    }
+}

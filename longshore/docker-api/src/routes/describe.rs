@@ -154,3 +154,19 @@ fn age(since: Timestamp) -> String {
         seconds => format!("{} hours", seconds / 3600),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use jiff::SignedDuration;
+
+    use super::*;
+
+    #[test]
+    fn an_age_has_the_largest_unit_of_which_two_have_passed() {
+        let ago = |seconds| age(Timestamp::now() - SignedDuration::from_secs(seconds));
+        assert_eq!(ago(-60), "1 second");
+        assert!(ago(60).ends_with(" seconds"));
+        assert_eq!(ago(180), "3 minutes");
+        assert_eq!(ago(7200), "2 hours");
+    }
+}

@@ -61,3 +61,29 @@ async fn forward_until(keys: &[u8], mut from: impl AsyncRead + Unpin, mut to: im
     drop(to.write_all(&unsent).await);
     false
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_is_a_character_a_control_key_or_del() {
+        assert_eq!(keys("").unwrap(), [16, 17]);
+        assert_eq!(keys("a,ctrl-a,ctrl-@,ctrl-_,DEL").unwrap(), [b'a', 1, 0, 31, 127]);
+        for wrong in ["ab", "ctrl-1", "a,"] {
+            assert_eq!(keys(wrong).unwrap_err().to_string(), format!("Invalid detach keys ({wrong}) provided"));
+        }
+    }
+
+    #[tokio::test]
+    async fn input_is_forwarded_up_to_the_keys_even_if_they_arrive_apart() {
+        for (first, second, expected, has_detached) in
+            [("1a", "b2", "1", true), ("a", "ab", "a", true), ("1a", "2a", "1a2a", false)]
+        {
+            let mut forwarded = Vec::new();
+            let input = first.as_bytes().chain(second.as_bytes());
+            assert_eq!(forward_until(b"ab", input, &mut forwarded).await, has_detached);
+            assert_eq!(forwarded, expected.as_bytes());
+        }
+    }
+}
