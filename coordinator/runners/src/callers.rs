@@ -118,3 +118,19 @@ async fn called_file(forge: &Forge, uses: &str, commit: &str) -> Result<Option<S
     let Some((slash, _)) = file.match_indices('/').nth(1) else { return Ok(None) };
     Ok(forge.workflow_file(Some(&file[..slash]), &file[slash + 1..], revision).await?)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn among_the_values_of_an_expression_the_name_of_a_label_wins_over_its_other_words() {
+        let policy = serde_json::from_value(serde_json::json!({ "labels": { "small": { "image": "i" } } })).unwrap();
+        let runs_on = |words: &[&str]| {
+            let labels = vec![words.iter().map(ToString::to_string).collect()];
+            Caller { job: 1, labels, since: Instant::now() }.runs_on(&policy)
+        };
+        assert_eq!(runs_on(&["${{ inputs.on }}", "linux", "Small"]).unwrap(), ["Small"]);
+        assert_eq!(runs_on(&["gpu", "small"]), None);
+    }
+}

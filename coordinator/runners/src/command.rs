@@ -120,3 +120,64 @@ fn common_config(profile: &Profile, place: &str) -> Value {
         "host": { "workdir_parent": "/opt/longshore/act" },
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use longshore_protocol::secret::SecretValue;
+
+    use super::*;
+    use crate::profile::tests::{on_gitea, profile};
+
+    fn start(profile: &Profile) -> Start {
+        of(profile, Registration { id: 1, config: SecretValue("credentials".to_owned()) })
+    }
+
+    fn arguments(start: &Start) -> String {
+        start.argv.split(|word| word == "longshore").next_back().unwrap().join(" ")
+    }
+
+    fn configs(start: &Start) -> [Value; 2] {
+        ["LONGSHORE_CONFIG", "LONGSHORE_CONFIG_WITHOUT_AGENT"]
+            .map(|name| serde_json::from_str(&start.env[name]).unwrap())
+    }
+
+    #[test]
+    fn the_runner_of_github_gets_a_hook_only_for_warm_directories() {
+        let start = |is_cold: bool| start(&profile("github", &json!({ "cold": is_cold }), &json!({}), false));
+        let cold = start(true);
+        assert_eq!(
+            json!(cold.env),
+            json!({ "LONGSHORE_REGISTRATION": "credentials", "RUNNER_TOOL_CACHE": TOOL_CACHE })
+        );
+        assert_eq!(arguments(&cold), "github");
+        assert_eq!((cold.tag.as_deref(), cold.workdir.as_deref()), (Some(TAG), Some("/")));
+        assert_eq!(start(false).env["ACTIONS_RUNNER_HOOK_JOB_STARTED"], JOB_STARTED);
+    }
+
+    #[test]
+    fn without_docker_the_steps_run_in_the_sandbox_itself() {
+        let start = start(&on_gitea(&json!({})));
+        assert_eq!(arguments(&start), "gitea 127.0.0.1 61731 61732 /opt/longshore/engine.sock longshore-sandbox");
+        let [with_agent, without] = configs(&start);
+        assert_eq!(with_agent["runner"]["labels"], json!(["small:docker://longshore-sandbox"]));
+        assert_eq!(with_agent["runner"]["envs"]["ACTIONS_CACHE_URL"], "http://127.0.0.1:61731/");
+        assert_eq!(with_agent["container"]["docker_host"], "unix:///opt/longshore/engine.sock");
+        assert_eq!(with_agent["cache"], json!({ "enabled": false }));
+        assert_eq!(without["runner"]["labels"], json!(["small:host"]));
+        assert_eq!(without["runner"]["hooks"], json!({ "job_started": JOB_STARTED }));
+        assert_eq!(without["cache"]["host"], "127.0.0.1");
+    }
+
+    #[test]
+    fn with_docker_the_steps_run_in_a_container_that_mounts_the_warm_directories() {
+        let start = start(&on_gitea(&json!({ "docker": true, "warm": ["/var/cache", "~/.cache"] })));
+        assert_eq!(arguments(&start), "gitea 0.0.0.0 61731 61732");
+        let configs = configs(&start);
+        assert_eq!(configs[0]["runner"]["envs"]["ACTIONS_CACHE_URL"], "http://runner.internal:61731/");
+        for config in configs {
+            assert_eq!(config["runner"]["labels"], json!(["small:docker://runner"]));
+            let options = config["container"]["options"].as_str().unwrap();
+            assert!(options.contains("--volume '/var/cache:/var/cache'") && !options.contains('~'), "{options}");
+        }
+    }
+}

@@ -93,3 +93,32 @@ pub(crate) async fn retrying<T, F: Future<Output = Result<T>>>(limit: Duration, 
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use longshore_repositories::forges::ForgeError;
+
+    use super::*;
+
+    /// The milliseconds at which work that always fails is tried, with a limit of 4.5 seconds.
+    async fn tries(error: impl Fn() -> RunnerError) -> Vec<u128> {
+        let began = Instant::now();
+        let times = RefCell::new(Vec::new());
+        let work = || {
+            times.borrow_mut().push(began.elapsed().as_millis());
+            std::future::ready(Result::<()>::Err(error()))
+        };
+        retrying(Duration::from_millis(4500), work).await.unwrap_err();
+        times.into_inner()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_temporary_error_is_retried_with_growing_pauses() {
+        assert_eq!(tries(|| ForgeError::Moved.into()).await, [0, 1000, 2000, 3000, 4500]);
+        assert_eq!(tries(|| ForgeError::NotFound.into()).await, [0]);
+        assert_eq!(tries(|| SandboxError::Abandoned.into()).await, [0]);
+        assert_eq!(tries(|| RunnerError::Unusable(String::new())).await, [0]);
+    }
+}

@@ -109,3 +109,87 @@ fn host_of(url: &str) -> Option<String> {
     let url = Url::parse(url).ok()?;
     Some(format!("{}:{}", url.host_str()?, url.port_or_known_default()?))
 }
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// The profile of a job for the label `small`, to which `fields` are added.
+    pub(crate) fn profile(forge: &str, fields: &Value, settings: &Value, takes_forks: bool) -> Profile {
+        let mut label = json!({ "image": "runner", "memory": "1GiB" });
+        label.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+        let policy = json!({
+            "labels": { "small": label }, "gitea": "/gitea", "github": "/github", "registry_mirror": "https://mirror.test",
+        });
+        let repository = json!({
+            "id": "id", "name": "forge.test/acme/app", "url": "http://forge.test:3000/acme/app.git", "tenant": "team",
+            "forge": forge, "public": false, "poll_ms": 1, "badge": "", "added_at_ms": 1, "runners": settings,
+        });
+        let policy = serde_json::from_value(policy).unwrap();
+        let repository = serde_json::from_value(repository).unwrap();
+        Profile::of(&policy, &repository, takes_forks, 0, &["small".to_owned()]).unwrap()
+    }
+
+    pub(crate) fn on_gitea(fields: &Value) -> Profile {
+        profile("gitea", fields, &json!({}), false)
+    }
+
+    fn sandbox(fields: &Value) -> InternalSandbox {
+        let fixture: Value = serde_json::from_str(include_str!("../fixtures/format-12.json")).unwrap();
+        on_gitea(fields).sandbox(serde_json::from_value(fixture["runner_layer"][0]["files"].clone()).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn a_repository_that_takes_forks_gets_docker_and_warm_directories_only_if_its_settings_say_so() {
+        let docker = json!({ "docker": true });
+        for (label, settings, takes_forks, expected) in [
+            (&docker, json!({}), false, (true, true)),
+            (&docker, json!({}), true, (false, false)),
+            (&docker, json!({ "docker_for_forks": true }), true, (true, false)),
+            (&docker, json!({ "warm_for_forks": true }), true, (false, true)),
+            (&json!({ "cold": true }), json!({}), false, (false, false)),
+        ] {
+            let profile = profile("gitea", label, &settings, takes_forks);
+            assert_eq!((profile.label.docker, profile.is_warm), expected, "{label} {settings} {takes_forks}");
+        }
+    }
+
+    #[test]
+    fn each_git_host_has_its_own_program() {
+        for forge in ["gitea", "github"] {
+            assert_eq!(profile(forge, &json!({}), &json!({}), false).program, Some(format!("/{forge}")));
+        }
+    }
+
+    #[test]
+    fn a_helper_is_small_and_offline_in_the_pool_of_its_label() {
+        let helper = on_gitea(&json!({ "pool": "big" })).helper(None);
+        assert_eq!((helper.tenant.as_str(), helper.egress, helper.timeout_ms), ("team", None, 3_600_000));
+        assert_eq!(helper.container.memory_bytes, 268_435_456);
+        let equipment = helper.container.equipment;
+        assert!(equipment.is_helper);
+        assert_eq!(json!([equipment.pool, equipment.labels]), json!(["big", { "longshore.prepares": "small" }]));
+    }
+
+    #[test]
+    fn a_job_has_the_limits_of_its_label_and_reaches_its_git_host() {
+        let sandbox = sandbox(&json!({ "cpus": 2.0, "network": { "allow": ["a.test"] } }));
+        assert_eq!(json!(sandbox.egress), json!({ "allow": ["a.test", "forge.test:3000"] }));
+        let Container { memory_bytes, cpus, equipment, .. } = sandbox.container;
+        assert_eq!((memory_bytes, cpus, equipment.shape.shm_bytes), (1 << 30, Some(2.0), Some(1 << 29)));
+        assert!(!equipment.is_helper && equipment.services.is_empty());
+        let labels = json!({ "longshore.repository": "forge.test/acme/app", "longshore.runner": "small" });
+        assert_eq!(json!(equipment.labels), labels);
+    }
+
+    #[test]
+    fn a_job_with_docker_has_an_engine_of_the_same_size_that_uses_the_mirror() {
+        let sandbox = sandbox(&json!({ "docker": true, "network": { "allow": [] } }));
+        assert_eq!(json!(sandbox.egress), json!({ "allow": ["mirror.test:443", "forge.test:3000"] }));
+        let engine = &sandbox.container.equipment.services[0];
+        assert_eq!(engine.command, ["dockerd", "--registry-mirror=https://mirror.test"]);
+        assert_eq!(engine.resources.memory_bytes, Some(1 << 30));
+    }
+}

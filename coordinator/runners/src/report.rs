@@ -87,3 +87,52 @@ pub(crate) fn reason(profile: &Profile, stage: Option<Stage>, failure: Option<&s
         (_, Some(Stage::Ending) | None) => "earlier jobs are still waiting for room".to_owned(),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use metrics_exporter_prometheus::PrometheusBuilder;
+    use serde_json::json;
+
+    use super::*;
+    use crate::profile::tests::on_gitea;
+
+    #[test]
+    fn a_job_waits_for_what_its_runner_waits_for() {
+        let plain = on_gitea(&json!({}));
+        for (stage, expected) in [
+            (Some(Stage::New), "a runner is starting"),
+            (Some(Stage::Installing), "a worker of the pool for sandboxes must add the runner program to runner"),
+            (Some(Stage::AwaitingRoom), "it needs a worker of the pool for sandboxes with 1GiB free"),
+            (None, "earlier jobs are still waiting for room"),
+        ] {
+            assert_eq!(reason(&plain, stage, None), expected);
+        }
+        assert_eq!(
+            reason(&on_gitea(&json!({ "docker": true, "pool": "big" })), Some(Stage::AwaitingRoom), None),
+            "it needs a worker of the pool big with 1GiB free, as much for Docker, and --allow-privileged"
+        );
+    }
+
+    #[test]
+    fn only_a_web_address_becomes_a_link() {
+        let job = json!({ "id": 1, "run_id": 1, "name": "build", "status": "queued", "html_url": "javascript:" });
+        assert_eq!(summary(&serde_json::from_value(job).unwrap(), 0).url, "");
+    }
+
+    #[test]
+    fn the_gauges_show_the_queue_for_as_long_as_the_repository_is_served() {
+        let recorder = PrometheusBuilder::new().build_recorder();
+        let gauge = |name: &str| -> f64 {
+            let prefix = format!(r#"longshore_runner_{name}{{repository="forge.test/acme/app"}} "#);
+            recorder.handle().render().lines().find_map(|line| line.strip_prefix(&prefix)).unwrap().parse().unwrap()
+        };
+        metrics::with_local_recorder(&recorder, || {
+            let report = Report::new(&on_gitea(&json!({})).repository);
+            report.set_gauges(&[wall_ms(), wall_ms() - 5_000_000]);
+            assert_eq!(gauge("jobs_queued").to_string(), "2");
+            assert!((5000.0..6000.0).contains(&gauge("oldest_wait_seconds")));
+            drop(report);
+            assert_eq!(["jobs_queued", "oldest_wait_seconds"].map(|name| gauge(name).to_string()), ["0", "0"]);
+        });
+    }
+}

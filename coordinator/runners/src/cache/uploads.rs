@@ -271,4 +271,28 @@ mod tests {
         let error = uploads.set_order(id, &blocks, LIMIT).await.unwrap_err();
         assert!(error.to_string().contains("cache_size"), "{error}");
     }
+
+    #[tokio::test]
+    async fn a_name_has_a_key_and_a_version_of_limited_length() {
+        let directory = tempfile::tempdir().unwrap();
+        let (uploads, _) = begun(directory.path()).await;
+        let long = "k".repeat(NAME_BYTES_MAX - 2);
+        for (key, version, is_valid) in
+            [("", "1", false), ("k", "", false), ("k\0", "1", false), (&*long, "12", true), (&*long, "123", false)]
+        {
+            let begun = uploads.begin(&Name { key: key.into(), version: version.into() }, LIMIT).await;
+            assert_eq!(begun.is_ok(), is_valid, "{} {version}", key.len());
+        }
+    }
+
+    #[tokio::test]
+    async fn each_file_counts_for_64_kibibytes_and_the_limit_itself_can_be_reached() {
+        let directory = tempfile::tempdir().unwrap();
+        let (uploads, id) = begun(directory.path()).await;
+        let limit = 2 * 65_536 + 3;
+        uploads.add(id, Part::At(0), "abc".into(), limit).await.unwrap();
+        assert!(uploads.set_order(id, &[b"a".into()], limit).await.is_err());
+        assert!(uploads.archive(id, None, 3).await.is_ok());
+        assert!(uploads.archive(id, None, 5).await.is_err());
+    }
 }
