@@ -38,6 +38,8 @@ mod reporter;
 mod rules;
 mod start;
 mod tasks;
+#[cfg(test)]
+mod tests;
 pub mod upstream;
 mod watcher;
 

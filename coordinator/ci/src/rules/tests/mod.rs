@@ -1,5 +1,8 @@
 #![allow(clippy::disallowed_methods, reason = "a new trigger reads the clock")]
 
+mod conclusions;
+mod statuses;
+
 use longshore_documents::repositories::{CommitState, Status, Tip};
 use longshore_pipeline::{EventName, Schedule};
 use longshore_protocol::RunId;
@@ -157,4 +160,34 @@ fn a_schedule_recovers_from_a_wrong_clock_and_ignores_a_small_step_back() {
     assert!(schedule::advance(&mut timer, now + 365 * 24 * HOUR));
     assert!(!schedule::advance(&mut timer, now + 60_000));
     assert_eq!(timer.due_at_ms, Some(now + HOUR));
+}
+
+#[test]
+fn a_schedule_is_reset_only_if_it_is_more_than_an_hour_too_late() {
+    let now = 500_000 * HOUR;
+    for (hours, after) in [(2, 2), (3, 1)] {
+        let schedule = Schedule { cron: "0 * * * *".to_owned(), timezone: "UTC".to_owned() };
+        let mut timer = Timer { schedule, due_at_ms: Some(now + hours * HOUR) };
+        assert!(!schedule::advance(&mut timer, now));
+        assert_eq!(timer.due_at_ms, Some(now + after * HOUR));
+    }
+}
+
+#[test]
+fn dependabot_is_no_fork_on_its_own_branches() {
+    for (author, is_on_own_branch, is_fork) in
+        [("dependabot[bot]", true, false), ("dependabot[bot]", false, true), ("eve", true, true)]
+    {
+        let facts = pulls::Facts {
+            number: 1,
+            author,
+            branch: "dependabot/npm/a",
+            base: "main",
+            is_on_own_branch,
+            author_may_write: false,
+            author_is_known: false,
+        };
+        let pull = pulls::judge(&facts);
+        assert_eq!((pull.fork, pull.needs_approval), (is_fork, is_fork), "{author}");
+    }
 }

@@ -1,0 +1,62 @@
+//! What keeps the runs of forks, of Dependabot and of protected branches apart from other runs.
+
+use longshore_documents::repositories::scope::scoped;
+use longshore_memory_fleet::{Answer, Method};
+use longshore_pipeline::Pipeline;
+use serde_json::json;
+
+use crate::world::{FILE, World};
+
+const GROUPS: &str = "{name: ci, on: [push, pull_request], concurrency: {group: run, cancel: true}, \
+                      steps: [{name: a, image: i, run: 'true', concurrency: step}]}";
+
+fn scope(pipeline: &Pipeline) -> Option<&str> {
+    pipeline.steps[0].spec.env.get("LONGSHORE_SCOPE").map(String::as_str)
+}
+
+/// The concurrency groups of the run and of its step.
+fn groups(pipeline: Pipeline) -> [String; 2] {
+    [pipeline.concurrency.unwrap().group, pipeline.steps[0].concurrency.clone().unwrap().group]
+}
+
+#[tokio::test]
+async fn a_fork_runs_as_its_own_tenant_in_its_own_groups_once_the_policy_allows_forks() {
+    let world = World::gitea().await;
+    let own = world.pipeline(&world.push("main", &[(FILE, GROUPS)]).await).await;
+    assert_eq!(scope(&own), None);
+    assert_eq!(groups(own), [scoped("run", &world.id), "step".to_owned()]);
+
+    let refused = world.push_pull(1, &world.host.create("ada/app"), &[]).await;
+    assert!(refused.refused && refused.started[0].run.is_none(), "{refused:?}");
+    world.fleet.put("/v1/policy", &json!({ "pools": { "default": { "forks": true } } })).await.ok();
+    world.fleet.post(&world.path("/approvals"), &json!({ "commit": refused.commit })).await.ok();
+    let approved = world.processed(&refused.reference, &refused.commit).await;
+    assert_eq!(world.run(&approved).await.summary.tenant, world.view().await.repository.fork_tenant());
+    let of_fork = world.pipeline(&approved).await;
+    let namespace = format!("{}:refs/pull/1/head", world.id);
+    assert_eq!(scope(&of_fork), Some(&*namespace));
+    assert_eq!(groups(of_fork), [scoped("run", &namespace), scoped("step", &namespace)]);
+    assert!(!approved.refused);
+    world.fleet.check_and_stop().await;
+}
+
+#[tokio::test]
+async fn dependabot_and_a_branch_that_gets_a_limited_secret_have_their_own_caches() {
+    let world = World::gitea().await;
+    Answer::of(world.fleet.request(Method::PUT, "/v2/secrets/KEY?branch=main").body("a long secret")).await.ok();
+    let file = "{name: ci, on: push, steps: [{name: a, image: i, run: 'true', secrets: [KEY]}]}";
+    for (branch, is_scoped) in [("main", true), ("topic", false), ("dependabot/npm", true)] {
+        let pipeline = world.pipeline(&world.push(branch, &[(FILE, file)]).await).await;
+        assert_eq!(scope(&pipeline), is_scoped.then_some(&*format!("{}:refs/heads/{branch}", world.id)));
+    }
+    world.fleet.check_and_stop().await;
+}
+
+#[tokio::test]
+async fn a_file_cannot_choose_its_scope() {
+    let world = World::gitea().await;
+    let file = "{name: ci, on: push, steps: [{name: a, image: i, run: 'true', env: {LONGSHORE_SCOPE: other}}]}";
+    let started = world.push("main", &[(FILE, file)]).await.started.remove(0);
+    assert!(started.run.is_none() && started.messages.contains("LONGSHORE_SCOPE"), "{started:?}");
+    world.fleet.check_and_stop().await;
+}
