@@ -70,6 +70,7 @@ impl Sandbox {
             .arg(CAPABILITIES)
             .args(options)
             .stdin(Stdio::null())
+            .stdout(Stdio::piped())
             .spawn()
             .expect("unshare, of util-linux");
         Self { directory, listener: Some(listener), child }
@@ -153,13 +154,18 @@ impl Sandbox {
 
 impl Drop for Sandbox {
     fn drop(&mut self) {
-        // `--kill-child` is not enough: the kernel forgets that request when the supervisor changes its effective user.
-        // Killing process 1 kills every process in the container, and `unshare` exits only after all have ended.
-        let killed = self.process_1().is_some_and(|pid| kill_process(pid, Signal::KILL).is_ok());
-        if !killed {
-            let _ = self.child.kill();
+        // Killing process 1 kills every process in the container. `--kill-child` is not enough for that: the kernel
+        // forgets the request when the supervisor changes its effective user. Both processes may have exited already.
+        let process_1 = self.process_1();
+        let _ = self.child.kill();
+        if let Some(pid) = process_1 {
+            let _ = kill_process(pid, Signal::KILL);
         }
         let _ = self.child.wait();
+        // The pipe closes when process 1 has ended, so the test does not end before it.
+        if let Some(mut output) = self.child.stdout.take() {
+            let _ = std::io::copy(&mut output, &mut std::io::stdout());
+        }
     }
 }
 
