@@ -49,8 +49,8 @@ run_program() {
     [ ${#names[@]} -gt 0 ] || die "$2 has no tests in $suite"
     log=$logs/$suite.log
     say "$name: $suite"
-    # Use more threads than CPUs, because most tests spend their time waiting.
-    if ! (cd "$root/$1" && "$2" --test-threads 3 --exact "${names[@]}") >"$log" 2>&1 </dev/null; then
+    # Use more threads than CPUs, because most tests spend their time waiting. The long tests are marked as ignored.
+    if ! (cd "$root/$1" && "$2" --include-ignored --test-threads 3 --exact "${names[@]}") >"$log" 2>&1 </dev/null; then
         # A test program that crashed reports no failed test, so count one failure.
         failed=$(grep -c '^test .* FAILED$' "$log") || failed=1
         sed -n '/^failures:$/,$p' "$log" | tail -n 100 >&2

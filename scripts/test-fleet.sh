@@ -19,7 +19,7 @@ cd "$root"
 fleet=$target/fleet
 services=$fleet/services
 
-build() { test_program longshore-tests hosts; }
+build() { test_program longshore-tests fleet_scenarios; }
 
 # ---- within the namespace ---------------------------------------------------------------
 

@@ -1,9 +1,11 @@
 #!/usr/bin/env bash
 # Runs the tests of the workspace with their own RabbitMQ, Postgres, two Docker Engines and image registry.
 #
-#   test.sh                all but the long ones, which .config/nextest.toml names
+#   test.sh                all but the long ones, which are marked with #[ignore = "long: REASON"]
 #   test.sh --long         only the long tests
 #   test.sh ARGUMENTS...   for `cargo nextest run`; selects from all tests but the simulator's: test.sh failover
+#
+# With ARGUMENTS, a service starts only when a selected test asks for it.
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
 . "$(dirname "$0")/lib/common.sh"
@@ -51,8 +53,14 @@ run_all() {
 }
 export -f simulate run_all
 
+# A whole tier needs all services. For a selection, prepare only the Engines that the caller has given, which need the
+# base images. The tests add the services that they ask for to the same directory (tests/kit/src/services.rs).
+only=()
+if [ $# -gt 0 ] && [ "$*" != --long ]; then
+    only=(--only "none${LONGSHORE_TEST_DOCKER_1:+,docker-1}${LONGSHORE_TEST_DOCKER_2:+,docker-2}" --base-images)
+fi
 # --while: if this script is killed, its trap does not run, but the services still stop.
-"$root/scripts/services.sh" up "$services" --while $$ &
+"$root/scripts/services.sh" up "$services" "${only[@]}" --while $$ &
 up=$!
 # Compiles while the services start, and reports a compile error first.
 in_group cargo test --no-run "${others[@]}"
@@ -60,9 +68,10 @@ wait "$up"
 load_env "$services/env"
 export LONGSHORE_TEST_BINARY=${LONGSHORE_TEST_BINARY:-$target/debug/longshore}
 
-if [ "${1:-}" = --long ]; then set -- --filterset 'not default()'; fi
-if [ $# -gt 0 ]; then
-    in_group cargo nextest run "${others[@]}" --ignore-default-filter "$@"
+if [ "${1:-}" = --long ]; then
+    in_group cargo nextest run "${others[@]}" --run-ignored only "${@:2}"
+elif [ $# -gt 0 ]; then
+    in_group cargo nextest run "${others[@]}" --run-ignored all "$@"
 else
     in_group bash -c 'run_all "$@"' - "$services/simulator.log" "${others[@]}"
 fi

@@ -5,8 +5,9 @@
 //! fault ([`broker`], [`packets`], [`processes`]), proves that it took effect, and counts what it cost. [`table`]
 //! prints the counts. [`report`] keeps the last result of every test for the [`page`] in `docs/`.
 //!
-//! By default, as in `make test-long`, only the quick rows run. `LONGSHORE_CHAOS_ROWS` selects others: `all`, `list`, or
-//! names with commas between. Arguments work as for any test: a row's name must contain one of the words.
+//! The quick rows count as long tests, so they run with `--ignored` or `--include-ignored`, as in `make test-long`.
+//! `LONGSHORE_CHAOS_ROWS` selects others: `all`, `list`, or names with commas between. Arguments work as for any test:
+//! a row's name must contain one of the words.
 
 mod agents;
 mod broker;
@@ -34,15 +35,19 @@ fn main() -> ExitCode {
     // Most options are for the usual test harness, `--nocapture` for example.
     let (options, words): (Vec<String>, Vec<String>) = std::env::args().skip(1).partition(|arg| arg.starts_with('-'));
     let has = |option: &str| options.iter().any(|given| given == option);
-    // List the tests in the format that nextest expects. None of them is marked as ignored.
+    // List the tests in the format that nextest expects. All are ignored, so the list is the same with `--ignored`.
     if has("--list") {
-        ROWS.iter().filter(|row| row.quick && !has("--ignored")).for_each(|row| println!("{}: test", row.name));
+        ROWS.iter().filter(|row| row.quick).for_each(|row| println!("{}: test", row.name));
         return ExitCode::SUCCESS;
     }
     if selected == "list" {
         for row in ROWS {
             println!("{:<24} {}{}", row.name, row.fault, if row.quick { " (quick)" } else { "" });
         }
+        return ExitCode::SUCCESS;
+    }
+    if selected.is_empty() && !has("--ignored") && !has("--include-ignored") {
+        eprintln!("chaos: ignored, long: faults on a real fleet");
         return ExitCode::SUCCESS;
     }
     match select(&selected, &words, has("--exact")) {

@@ -60,7 +60,8 @@ impl Testbed {
 
     /// Reads the current value of one of the services' variables. Values such as process ids change during a test.
     fn env(&self, name: &str) -> String {
-        services::read_env(&self.dir).remove(name).unwrap_or_else(|| panic!("scripts/services.sh names no {name}"))
+        // A variable is missing until a test has asked for its service.
+        services::read_env(&self.dir).remove(name).unwrap_or_else(|| services::env(name))
     }
 
     /// The process id of a service.

@@ -117,6 +117,7 @@ async fn a_sealed_chunk_is_one_part_and_readers_resume_after_any() {
 
 /// Two steps write in turns. Their lines keep the order of arrival, even when they are sealed.
 #[tokio::test]
+#[ignore = "long: stores a large log"]
 async fn the_logs_of_a_run_keep_the_order_of_storing() {
     let fleet = Fleet::start().await;
     let mut worker = ScriptedWorker::join(&fleet, "w1").await;

@@ -62,6 +62,7 @@ async fn p1_logs_return_every_byte() {
 
 /// 4 MiB of lines, most of them sealed. Any line can be read, and gaps mark lost ones.
 #[tokio::test]
+#[ignore = "long: stores a large log"]
 async fn any_line_of_a_long_log_can_be_read_and_lost_chunks_are_marked() {
     let fleet = Fleet::start().await;
     let mut worker = ScriptedWorker::join(&fleet, "w1").await;
@@ -165,6 +166,7 @@ async fn any_line_of_a_long_log_can_be_read_and_lost_chunks_are_marked() {
 
 /// A row can have more lines than a page, and can be read from the middle.
 #[tokio::test]
+#[ignore = "long: stores a large log"]
 async fn a_row_with_very_many_lines_is_read_in_pages() {
     let fleet = Fleet::start().await;
     let mut worker = ScriptedWorker::join(&fleet, "w1").await;

@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use crate::support::{CHAIN, Events, SHARD, ScriptedWorker, claim, json_answer, pipeline, wait_for};
 
 #[tokio::test]
+#[ignore = "long: starts a coordinator on RabbitMQ"]
 async fn a_chain_settles_over_rabbitmq() {
     let uri = tokio::task::spawn_blocking(|| services::env("LONGSHORE_TEST_AMQP")).await.unwrap();
     let dir = tempfile::TempDir::new().unwrap();

@@ -80,6 +80,7 @@ impl Site {
 }
 
 #[tokio::test]
+#[ignore = "long: starts a coordinator and several workers"]
 async fn a_worker_whose_token_is_refused_takes_no_step_and_all_say_why() {
     let mut site = Site::new(String::new());
     let _coordinator = site.coordinator();
@@ -103,11 +104,13 @@ async fn a_worker_whose_token_is_refused_takes_no_step_and_all_say_why() {
 }
 
 #[test]
+#[ignore = "long: backs up and restores a database"]
 fn a_restore_of_sqlite_brings_back_runs_and_says_what_became_of_credentials() {
     backup_and_restore(Site::new(String::new()), String::new());
 }
 
 #[tokio::test]
+#[ignore = "long: backs up and restores a database"]
 async fn a_restore_of_postgres_brings_back_runs_and_says_what_became_of_credentials() {
     backup_and_restore(Site::new(new_database().await), new_database().await);
 }

@@ -179,6 +179,7 @@ fn a_line_is_shown_before_it_ends_and_continued_in_place() {
 
 /// Lines travel in batches, so that a run ends when its steps do.
 #[test]
+#[ignore = "long: a million lines"]
 fn a_million_lines_are_printed_unchanged() {
     let sandbox = Sandbox::new();
     sandbox.file("p.yaml", &pipeline(&[("many", "timeout: 10m", "seq 1000000")]));
@@ -238,6 +239,7 @@ fn a_second_ctrl_c_kills_what_ignores_the_first() {
 }
 
 #[test]
+#[ignore = "long: waits for an Engine that hangs"]
 fn a_third_ctrl_c_leaves_at_once_even_if_the_engine_hangs() {
     let sandbox = Sandbox::new();
     // A step that obeys TERM would settle before the second Ctrl-C: its supervisor needs no Engine for that.
@@ -318,6 +320,7 @@ fn start_and_kill(sandbox: &Sandbox) -> String {
 }
 
 #[test]
+#[ignore = "long: stops a run and waits for the next one"]
 fn the_next_run_removes_the_network_namespaces_of_a_killed_one() {
     let sandbox = Sandbox::new();
     start_and_kill(&sandbox);
@@ -330,6 +333,7 @@ fn the_next_run_removes_the_network_namespaces_of_a_killed_one() {
 }
 
 #[test]
+#[ignore = "long: stops a run and waits for the next one"]
 fn gc_removes_the_containers_of_a_killed_run() {
     let sandbox = Sandbox::new();
     start_and_kill(&sandbox);
@@ -342,6 +346,7 @@ fn gc_removes_the_containers_of_a_killed_run() {
 
 /// An upgrade of Docker gives the Docker Engine another id.
 #[test]
+#[ignore = "long: stops a run and waits for the next one"]
 fn a_killed_run_is_cleaned_up_after_an_upgrade_of_docker() {
     for next in [&["run", "short.yaml"][..], &["retry"]] {
         let sandbox = Sandbox::new();
@@ -578,6 +583,7 @@ fn an_interrupted_run_is_resumed_where_it_was() {
 }
 
 #[test]
+#[ignore = "long: stops a run and waits for the next one"]
 fn an_interrupted_run_is_resumed_without_its_containers_too() {
     let sandbox = Sandbox::new();
     let script = "echo up $LONGSHORE_ATTEMPT\n[ $LONGSHORE_ATTEMPT = 1 ] || exit 0\nsleep 600";

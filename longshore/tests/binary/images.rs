@@ -46,6 +46,7 @@ fn run(sandbox: &Sandbox) -> (i32, usize) {
 }
 
 #[test]
+#[ignore = "long: builds images"]
 fn a_step_runs_again_when_the_image_of_its_service_or_of_its_parents_has_new_content() {
     let sandbox = Sandbox::new();
     let tag = Tag::new();
@@ -69,6 +70,7 @@ fn a_step_runs_again_when_the_image_of_its_service_or_of_its_parents_has_new_con
 }
 
 #[test]
+#[ignore = "long: builds images"]
 fn an_image_is_built_again_on_a_new_base_and_once_for_a_run_without_cache() {
     let sandbox = Sandbox::new();
     let tag = Tag::new();
@@ -98,6 +100,7 @@ fn an_image_is_built_again_on_a_new_base_and_once_for_a_run_without_cache() {
 }
 
 #[test]
+#[ignore = "long: builds images"]
 fn an_image_begins_with_another_built_one_and_copies_what_docker_build_would() {
     let sandbox = Sandbox::new();
     let base = |word| format!("FROM {BUSYBOX}\nRUN echo {word} > /word; cat /proc/sys/kernel/random/uuid > /id\n");
@@ -134,6 +137,7 @@ fn an_image_begins_with_another_built_one_and_copies_what_docker_build_would() {
 }
 
 #[test]
+#[ignore = "long: builds images"]
 fn a_dockerfile_is_built_however_it_was_saved() {
     let sandbox = Sandbox::new();
     let text = format!("FROM {BUSYBOX}\nCOPY . /all\n");

@@ -252,6 +252,7 @@ fn the_instances_of_a_computed_matrix_keep_their_snapshots() {
 }
 
 #[test]
+#[ignore = "long: stops a run and waits for the next one"]
 fn the_instances_of_a_computed_matrix_keep_their_snapshots_when_the_run_is_killed() {
     let sandbox = with_steps(
         "\n- {name: list, run: 'echo n=[1] >> $LONGSHORE_OUTPUT'}\n\

@@ -103,6 +103,7 @@ fn a_row_does_not_wait_for_gpus_that_this_machine_lacks() {
 }
 
 #[test]
+#[ignore = "long: stops a run and waits for the next one"]
 fn a_killed_run_goes_on_where_it_was() {
     let sandbox = Sandbox::new();
     // A restarted row counts its attempts from 1 again, so a cache remembers that the test has begun before.

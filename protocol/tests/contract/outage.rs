@@ -174,6 +174,7 @@ async fn p21_a_silent_connection_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: an edge case of a real RabbitMQ"]
 async fn a_connection_that_the_server_closes_is_reopened() {
     within(async {
         let name = format!("contract-{}", longshore_protocol::RunId::new());
@@ -203,6 +204,7 @@ async fn a_connection_that_the_server_closes_is_reopened() {
 
 /// See `docs/internals/decisions/rabbitmq.md`. This test takes as long as the client waits for a leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: an edge case of a real RabbitMQ"]
 async fn p9_a_queue_without_a_leader_is_recreated_and_others_stay_usable() {
     within(async {
         let fixture = Fixture::new(amqp_broker());
@@ -226,6 +228,7 @@ async fn p9_a_queue_without_a_leader_is_recreated_and_others_stay_usable() {
 
 /// The queue answers after the request was abandoned. No consumer may remain that holds a job.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: an edge case of a real RabbitMQ"]
 async fn p4_an_abandoned_consumer_of_a_slow_queue_takes_no_message() {
     within(async {
         let fixture = Fixture::new(amqp_broker());

@@ -43,6 +43,7 @@ fn follow_hint(refused: Result<(), BrokerError>) -> String {
 
 /// A queue that is declared without a type gets the virtual host's default.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: an edge case of a real RabbitMQ"]
 async fn heartbeats_do_not_depend_on_the_default_queue_type() {
     within(async {
         let host = format!("contract-{}", RunId::new());
@@ -76,6 +77,7 @@ async fn heartbeats_do_not_depend_on_the_default_queue_type() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: an edge case of a real RabbitMQ"]
 async fn the_suggested_command_grants_every_permission() {
     within(async {
         let user = format!("contract-{}", RunId::new());
@@ -103,6 +105,7 @@ async fn the_suggested_command_grants_every_permission() {
 
 /// This happens in practice: after an upgrade from RabbitMQ 3 to 4, the queues have a different delivery limit.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: an edge case of a real RabbitMQ"]
 async fn the_suggested_command_deletes_queues_with_other_settings() {
     within(async {
         let fixture = Fixture::new(amqp_broker());
@@ -125,6 +128,7 @@ async fn the_suggested_command_deletes_queues_with_other_settings() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: an edge case of a real RabbitMQ"]
 async fn p18_the_error_mentions_a_different_lease() {
     within(async {
         let fixture = Fixture::new(amqp_broker());
@@ -152,6 +156,7 @@ async fn suspend_for(queue: &Queue, time: Duration) {
 
 /// RabbitMQ waits 250 ms for a quorum queue, and then reports 0 messages.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: an edge case of a real RabbitMQ"]
 async fn p6_a_slow_queue_does_not_count_as_empty() {
     within(async {
         let fixture = Fixture::new(amqp_broker());

@@ -12,6 +12,7 @@ use longshore_tests::host::run_command;
 use longshore_tests::{Fleet, Run};
 
 #[tokio::test]
+#[ignore = "long: runs examples on a real fleet"]
 async fn files_and_values_pass_between_steps() {
     let fleet = two_hosts().await;
     outputs(&fleet).await;
@@ -22,6 +23,7 @@ async fn files_and_values_pass_between_steps() {
 }
 
 #[tokio::test]
+#[ignore = "long: runs examples on a real fleet"]
 async fn a_file_says_what_runs_and_when() {
     let fleet = two_hosts().await;
     for name in ["hello", "matrix"] {
@@ -35,6 +37,7 @@ async fn a_file_says_what_runs_and_when() {
 }
 
 #[tokio::test]
+#[ignore = "long: runs examples on a real fleet"]
 async fn a_step_gets_secrets_and_services() {
     let fleet = two_hosts().await;
     secrets(&fleet).await;
@@ -44,6 +47,7 @@ async fn a_step_gets_secrets_and_services() {
 }
 
 #[tokio::test]
+#[ignore = "long: runs examples on a real fleet"]
 async fn a_host_keeps_caches_and_built_images() {
     let fleet = two_hosts().await;
     caches(&fleet).await;
@@ -52,6 +56,7 @@ async fn a_host_keeps_caches_and_built_images() {
 }
 
 #[tokio::test]
+#[ignore = "long: runs examples on a real fleet"]
 async fn exactly_the_broken_answers_to_human_eval_fail() {
     let fleet = two_hosts().await;
     provide_batch(fleet.dir(), ["one", "two"].map(|worker| fleet.engine_of(worker)));

@@ -169,21 +169,25 @@ async fn never_runs_twice_at_once(fault: Fault) {
 }
 
 #[tokio::test]
+#[ignore = "long: waits for a lease"]
 async fn p18_an_exclusive_step_of_a_stopped_worker_never_runs_twice_at_once() {
     never_runs_twice_at_once(Fault::Stopped).await;
 }
 
 #[tokio::test]
+#[ignore = "long: waits for a lease"]
 async fn p18_an_exclusive_step_of_a_killed_worker_never_runs_twice_at_once() {
     never_runs_twice_at_once(Fault::Killed).await;
 }
 
 #[tokio::test]
+#[ignore = "long: waits for a lease"]
 async fn p18_an_exclusive_step_of_a_worker_without_broker_never_runs_twice_at_once() {
     never_runs_twice_at_once(Fault::CutOff).await;
 }
 
 #[tokio::test]
+#[ignore = "long: waits for a lease"]
 async fn p18_an_exclusive_step_may_run_longer_than_its_lease() {
     let fleet = Fleet::new().lease_secs(LEASE_SECS).worker("one", 1).start().await;
     let run = fleet

@@ -111,6 +111,7 @@ steps:
 }
 
 #[tokio::test]
+#[ignore = "long: waits for a lease"]
 async fn p6_steps_queued_for_a_dead_worker_run_on_its_neighbour() {
     // The lease is so long that the children are dispatched before the dead worker is noticed.
     let fleet = Fleet::new().lease_secs(20).worker_at("one", &services::env("LONGSHORE_TEST_DOCKER_1"), 1);
@@ -157,6 +158,7 @@ steps:
 }
 
 #[tokio::test]
+#[ignore = "long: starts a RabbitMQ of its own"]
 async fn p9_killing_rabbitmq_loses_no_line_and_retries_no_step() {
     let services = PrivateServices::new("broker-restart");
     services.start("rabbitmq");
@@ -257,6 +259,7 @@ async fn p1_garbage_on_every_queue_is_dead_lettered_and_runs_continue() {
 }
 
 #[tokio::test]
+#[ignore = "long: starts a RabbitMQ of its own"]
 async fn coordinator_and_worker_wait_for_rabbitmq_at_start() {
     let services = PrivateServices::new("late-rabbitmq");
     services.start("rabbitmq");
@@ -281,6 +284,7 @@ async fn coordinator_and_worker_wait_for_rabbitmq_at_start() {
 }
 
 #[tokio::test]
+#[ignore = "long: starts an Engine of its own"]
 async fn a_step_whose_docker_daemon_was_killed_fails_with_infra_and_is_retried() {
     let services = PrivateServices::new("dying-docker");
     services.start("docker-1");
@@ -301,6 +305,7 @@ async fn a_step_whose_docker_daemon_was_killed_fails_with_infra_and_is_retried()
 }
 
 #[tokio::test]
+#[ignore = "long: starts an Engine of its own"]
 async fn a_full_disk_at_commit_fails_the_step_with_infra_and_leaves_no_container() {
     let services = PrivateServices::new("full-disk");
     services.limit_disk("64m");

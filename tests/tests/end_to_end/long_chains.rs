@@ -25,6 +25,7 @@ const RESTORED_STEPS: usize = 260;
 const LAYERS_MAX: usize = 100;
 
 #[tokio::test]
+#[ignore = "long: a chain of more than a hundred steps"]
 async fn a_chain_of_a_thousand_steps_changes_its_container_only_at_checkpoints() {
     let fleet = Fleet::new().worker("one", 1).start().await;
     let began = Instant::now();
@@ -44,6 +45,7 @@ async fn a_chain_of_a_thousand_steps_changes_its_container_only_at_checkpoints()
 }
 
 #[tokio::test]
+#[ignore = "long: a chain of more than a hundred steps"]
 async fn a_chain_that_is_committed_at_every_step_has_at_most_a_hundred_layers() {
     let steps = std::env::var("LONGSHORE_CHAIN_STEPS");
     let steps: usize = steps.map_or(RESTORED_STEPS, |text| text.parse().expect("a number"));
@@ -78,6 +80,7 @@ async fn a_chain_that_is_committed_at_every_step_has_at_most_a_hundred_layers() 
 }
 
 #[tokio::test]
+#[ignore = "long: a chain of more than a hundred steps"]
 async fn a_chain_of_exchanges_continues_beyond_the_layers_that_the_engine_can_mount() {
     const STEPS: usize = 130;
     let fleet = Fleet::new().worker("one", 2).start().await;

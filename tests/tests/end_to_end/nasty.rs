@@ -63,6 +63,7 @@ fn cases() -> Vec<Case> {
 }
 
 #[tokio::test]
+#[ignore = "long: waits for steps that resist their end"]
 async fn every_nasty_step_ends_in_time_and_leaves_nothing() {
     let fleet = Fleet::new().worker("one", 1).start().await;
     let image = actor::image(fleet.engine_of("one"), Flavour::Plain);
@@ -138,6 +139,7 @@ fn pipeline(cases: &[Case], image: &str) -> String {
 const POUR_MIB: u64 = 1024;
 
 #[tokio::test]
+#[ignore = "long: a gigabyte of output"]
 async fn a_gigabyte_without_a_newline_is_stored_in_marked_pieces() {
     let fleet = Fleet::new().worker("one", 1).start().await;
     let image = actor::image(fleet.engine_of("one"), Flavour::Plain);
@@ -159,6 +161,7 @@ async fn a_gigabyte_without_a_newline_is_stored_in_marked_pieces() {
 }
 
 #[tokio::test]
+#[ignore = "long: waits for steps that resist their end"]
 async fn cancelling_a_stubborn_step_ends_all_its_processes() {
     let fleet = Fleet::new().worker("one", 1).start().await;
     let image = actor::image(fleet.engine_of("one"), Flavour::Plain);

@@ -32,6 +32,7 @@ fn two_pools() -> FleetBuilder {
 }
 
 #[tokio::test]
+#[ignore = "long: kills a worker and waits for its return"]
 async fn a_worker_that_dies_with_outputs_half_sent_sends_them_whole_and_once() {
     let mut fleet = two_pools().lease_secs(60).prepare();
     let proxy = Proxy::start(fleet.address()).await;

@@ -202,6 +202,7 @@ steps:
 }
 
 #[tokio::test]
+#[ignore = "long: a megabyte from each step"]
 async fn a_megabyte_of_output_from_each_step_is_complete_and_in_order() {
     let fleet = Fleet::new().worker("one", 1).worker("two", 2).start().await;
     let run = fleet

@@ -45,6 +45,7 @@ steps:
 }
 
 #[tokio::test]
+#[ignore = "long: loses files and waits for their rebuild"]
 async fn a_lost_container_costs_the_short_steps_since_the_last_commit_and_not_the_build() {
     let fleet = Fleet::new().worker("one", 1).start().await;
     // Seven seconds are more than twenty checkpoints, so the build is committed. The short steps are not.
@@ -92,6 +93,7 @@ steps:
 }
 
 #[tokio::test]
+#[ignore = "long: loses files and waits for their rebuild"]
 async fn p20_the_files_of_a_lost_host_are_rebuilt_elsewhere_and_its_return_changes_nothing() {
     let mut fleet = Fleet::new().worker("one", 1).worker("two", 2).start().await;
     let one = fleet.worker_id("one").await;
@@ -136,6 +138,7 @@ steps:
 }
 
 #[tokio::test]
+#[ignore = "long: loses files and waits for their rebuild"]
 async fn p20_a_step_is_rebuilt_when_somebody_removes_its_snapshot() {
     let fleet = Fleet::new().worker("one", 1).start().await;
     let run = fleet
@@ -170,6 +173,7 @@ steps:
 }
 
 #[tokio::test]
+#[ignore = "long: loses files and waits for their rebuild"]
 async fn p20_a_step_whose_parent_cannot_be_rebuilt_fails_with_infra() {
     let fleet = Fleet::new().worker("one", 1).start().await;
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("after 1970").as_secs();

@@ -122,6 +122,7 @@ async fn an_unscored_row_is_retried_and_is_no_failure() {
 }
 
 #[tokio::test]
+#[ignore = "long: interrupts a run of many rows"]
 async fn a_cancel_leaves_one_result_for_each_row_and_a_retry_goes_on() {
     let fleet = Fleet::new().worker("one", 1).start().await;
     let steps = format!(
@@ -155,6 +156,7 @@ async fn a_cancel_leaves_one_result_for_each_row_and_a_retry_goes_on() {
 }
 
 #[tokio::test]
+#[ignore = "long: interrupts a run of many rows"]
 async fn after_a_kill_of_the_coordinator_no_finished_row_runs_again() {
     let mut fleet = Fleet::new().worker("one", 1).lease_secs(60).start().await;
     let steps = format!(

@@ -19,6 +19,7 @@ use longshore_tests::{Fleet, Rng};
 const LONG_LEASE_SECS: u32 = 60;
 
 #[tokio::test]
+#[ignore = "long: kills a worker many times"]
 async fn p10_p16_a_step_survives_twenty_kills_of_its_worker_and_its_log_has_every_line_once() {
     let mut rng = Rng::new(Rng::seed());
     let mut fleet = Fleet::new().worker("one", 1).lease_secs(LONG_LEASE_SECS).start().await;
@@ -106,6 +107,7 @@ fn chain_of_numbers(steps: usize, rng: &mut Rng) -> String {
 }
 
 #[tokio::test]
+#[ignore = "long: kills a worker many times"]
 async fn p19_a_step_sees_only_its_parents_files_when_its_worker_is_killed_at_random_moments() {
     const STEPS: usize = 30;
     let mut rng = Rng::new(Rng::seed());
@@ -202,6 +204,7 @@ steps:
 }
 
 #[tokio::test]
+#[ignore = "long: waits until orphaned containers end"]
 async fn p17_the_containers_of_a_worker_that_never_returns_end_by_themselves() {
     let mut fleet = Fleet::new().worker("one", 1).args(&["--orphan", "3"]).start().await;
     let worker = fleet.worker_id("one").await;

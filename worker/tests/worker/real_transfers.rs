@@ -93,6 +93,7 @@ async fn arrives(pushed: &Transfer, to: &mut Host) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: starts two Engines and a registry of its own"]
 async fn p23_snapshots_move_between_engines_and_docker_pulls_them() {
     let services = Services::start();
     let server = Server::start().await;

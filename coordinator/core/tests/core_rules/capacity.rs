@@ -258,6 +258,7 @@ impl Hosts {
 }
 
 #[test]
+#[ignore = "long: simulates a busy fleet"]
 fn mixed_steps_all_run_and_large_ones_are_not_left_to_the_end() {
     for seed in 1..=12_u64 {
         println!("seed {seed}");

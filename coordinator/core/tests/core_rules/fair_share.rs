@@ -26,6 +26,7 @@ fn with_priority(priority: i32, steps: Vec<PlannedStep>) -> Vec<PlannedStep> {
 }
 
 #[test]
+#[ignore = "long: ten thousand steps"]
 fn a_small_run_starts_within_one_steps_length_beside_ten_thousand_waiting_steps() {
     for (workers, slots) in [(1, 2), (1, 8), (4, 4)] {
         for (shape, large) in [("roots", roots(10_000)), ("chains", chains(100, 100))] {
@@ -48,6 +49,7 @@ fn a_small_run_starts_within_one_steps_length_beside_ten_thousand_waiting_steps(
 }
 
 #[test]
+#[ignore = "long: simulates a busy fleet"]
 fn tenants_receive_slot_time_by_weight_however_long_their_steps_are() {
     type Duration = fn(&Job) -> u64;
     let durations: [(&str, Duration); 3] = [
@@ -74,6 +76,7 @@ fn tenants_receive_slot_time_by_weight_however_long_their_steps_are() {
 }
 
 #[test]
+#[ignore = "long: simulates a busy fleet"]
 fn ten_tenants_receive_the_same_slot_time_whatever_the_length_and_shape_of_their_steps() {
     let mut fleet = SimulatedFleet::new(&[], |job| 1_000 + 700 * (job.tenant.len() as u64 % 7));
     (0..5).for_each(|_| fleet.join(4));
@@ -124,6 +127,7 @@ fn advance_payments_for_steps_that_end_early_delay_neither_another_tenant_nor_an
 }
 
 #[test]
+#[ignore = "long: simulates a busy fleet"]
 fn the_runs_of_a_tenant_share_alike_and_its_higher_priorities_go_first() {
     let mut fleet = SimulatedFleet::new(&[], |_| 1_000);
     fleet.join(4);

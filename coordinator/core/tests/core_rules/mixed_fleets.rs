@@ -89,6 +89,7 @@ fn p28_only_able_hosts_fetch_the_files_of_such_a_run() {
 }
 
 #[test]
+#[ignore = "long: simulates a busy fleet"]
 fn p28_tenants_share_alike_whatever_their_steps_need_and_no_slot_is_idle() {
     let roots = || (0..5_000).map(|n| step(&format!("s{n}")));
     let chains = || {

@@ -202,6 +202,7 @@ impl World {
 }
 
 #[test]
+#[ignore = "long: many random pipelines"]
 fn every_run_settles_and_leaves_no_snapshot() {
     for seed in 0..std::env::var("RANDOM_PIPELINES").map_or(SEEDS, |count| count.parse().unwrap()) {
         let mut dice = Dice(seed);

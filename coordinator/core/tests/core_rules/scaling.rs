@@ -9,6 +9,7 @@ use crate::harness::{ReadDecision, TestCore, after, child, claim, keep_going, st
 const STEPS: usize = 10_000;
 
 #[test]
+#[ignore = "long: ten thousand steps"]
 fn the_end_of_one_of_ten_thousand_steps_touches_two_of_them() {
     let mut core = TestCore::without_replay();
     let names: Vec<String> = (0..STEPS).map(|n| format!("t{n}")).collect();
@@ -26,6 +27,7 @@ fn the_end_of_one_of_ten_thousand_steps_touches_two_of_them() {
 }
 
 #[test]
+#[ignore = "long: ten thousand steps"]
 fn p20_a_chain_of_ten_thousand_steps_runs_in_one_container() {
     let mut core = TestCore::without_replay();
     let name = |n: usize| format!("t{n}");

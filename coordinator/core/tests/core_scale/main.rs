@@ -47,6 +47,7 @@ fn growth(all: &[Measured]) -> f64 {
 }
 
 #[test]
+#[ignore = "long: tens of thousands of steps"]
 fn an_open_step_is_small_and_the_cost_of_an_event_does_not_grow_with_their_number() {
     let workers = numbers("LONGSHORE_WORKERS", "1000")[0];
     let steps = numbers("LONGSHORE_STEPS", "50000,10000");

@@ -320,6 +320,7 @@ fn a_matrix_name_does_not_change_how_booleans_are_spelled() {
 }
 
 #[test]
+#[ignore = "long: evaluates up to the limit of work"]
 fn the_work_of_one_evaluation_is_bounded() {
     let list = format!("{:?}", (0..10_000).collect::<Vec<_>>());
     let count = |code: &str| {

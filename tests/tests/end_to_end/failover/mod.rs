@@ -17,6 +17,7 @@ use self::takeover::{Fault, HANDLED, TAKEOVER};
 const ONE_STEP: &str = "name: one\nsteps:\n  - {name: a, image: 'longshore-test/busybox:latest', run: echo a}\n";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: waits for a new leader"]
 async fn p21_p22_a_killed_or_frozen_leader_is_replaced_and_its_later_writes_and_commands_have_no_effect() {
     let takeovers = [takeover::measure(Fault::Kill).await, takeover::measure(Fault::Freeze).await];
     println!("{}", takeover::table(&takeovers));
@@ -84,6 +85,7 @@ async fn a_standby_does_not_wait_for_the_cleanup_of_a_frozen_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: waits for a new leader"]
 async fn p21_a_coordinator_leads_again_after_the_database_was_killed_and_restarted() {
     // Use a private Postgres server, because other tests depend on the shared one.
     let server = PrivateServices::new("postgres");

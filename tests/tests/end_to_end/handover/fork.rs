@@ -33,6 +33,7 @@ fn directory(rng: &mut Rng) -> &'static str {
 }
 
 #[tokio::test]
+#[ignore = "long: hundreds of containers"]
 async fn random_forks_have_the_same_files_and_output_in_shared_and_in_new_containers() {
     let sharing = Fleet::new().worker("one", 1).start().await;
     let separate = Fleet::new().worker("one", 1).args(&["--parked", "0"]).start().await;

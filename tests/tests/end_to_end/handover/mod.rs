@@ -21,6 +21,7 @@ use serde_json::json;
 const CHAINS: u64 = 16;
 
 #[tokio::test]
+#[ignore = "long: hundreds of containers"]
 async fn random_chains_have_the_same_files_and_output_parked_and_restored() {
     // Use the second Docker Engine, because this test's many snapshots would keep other tests' workers on the first
     // Engine busy.

@@ -265,6 +265,7 @@ async fn configured(bench: &Bench) -> SnapshotId {
 }
 
 #[tokio::test]
+#[ignore = "long: 130 commits"]
 async fn a_chain_of_130_commits_is_never_deeper_than_100_and_keeps_every_file() {
     let bench = bench().await;
     let base = configured(&bench).await;

@@ -176,6 +176,7 @@ const SERVE: &str = "rm -f /got; until [ -s /got ]; do nc -l -p 99 > /got & \
                      until echo sent | nc 127.0.0.1 99 2>/dev/null; do :; done; wait; done; cat /got";
 
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn one_container_at_a_time_has_a_namespace_and_the_next_finds_it_clean() {
     let rig = Rig::new().await;
     let (first, holder) = rig.until_joined("a").await;
@@ -199,6 +200,7 @@ async fn one_container_at_a_time_has_a_namespace_and_the_next_finds_it_clean() {
 }
 
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn routes_outlive_the_worker_but_not_their_container() {
     let mut rig = Rig::new().await;
     let state = "ip route; ip -4 address";
@@ -221,6 +223,7 @@ async fn routes_outlive_the_worker_but_not_their_container() {
 
 /// A container that joins a namespace gets the host name of the container that holds it.
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn a_steps_own_name_resolves_and_ipv6_has_a_loopback_in_a_kept_namespace() {
     const LOOK: &str = "hostname -i; httpd -p '[::1]:99'";
     let mut rig = Rig::new().await;
@@ -249,6 +252,7 @@ async fn a_steps_own_name_resolves_and_ipv6_has_a_loopback_in_a_kept_namespace()
 }
 
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn another_tenant_gets_a_new_namespace() {
     let rig = Rig::new().await;
     let (container, holder) = rig.until_joined("a").await;
@@ -262,6 +266,7 @@ async fn another_tenant_gets_a_new_namespace() {
 }
 
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn after_a_removal_during_a_command_the_namespace_is_clean_or_new() {
     let rig = Rig::new().await;
     let (container, _) = rig.until_joined("a").await;
@@ -277,6 +282,7 @@ async fn after_a_removal_during_a_command_the_namespace_is_clean_or_new() {
 }
 
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn a_dead_holder_is_replaced() {
     let rig = Rig::new().await;
     let (container, holder) = rig.until_joined("a").await;
@@ -291,6 +297,7 @@ async fn a_dead_holder_is_replaced() {
 }
 
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn p10_the_next_process_adopts_free_namespaces_and_replaces_used_ones() {
     let mut rig = Rig::new().await;
     let (container, holder) = rig.until_joined("a").await;
@@ -312,6 +319,7 @@ async fn p10_the_next_process_adopts_free_namespaces_and_replaces_used_ones() {
 /// Docker Engine 20.10 can deadlock if the containers that hold namespaces end at the same time. On newer Engines the
 /// order does not matter.
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn on_engine_20_10_holders_end_one_after_the_other() {
     const POOLED: usize = 4;
     let since = SystemTime::now();

@@ -319,6 +319,7 @@ async fn no_other_process_can_pretend_to_be_the_supervisor() {
 }
 
 #[tokio::test]
+#[ignore = "long: starts a second process on a real Engine"]
 async fn p10_p16_another_process_continues_where_the_first_stopped() {
     let mut rig = Rig::new().await;
     let name = rig.create(BUSYBOX).await;
@@ -413,6 +414,7 @@ fn resident() -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "long: a gigabyte of output"]
 async fn p16_a_gigabyte_of_output_takes_no_memory() {
     const BYTES: u64 = 1_000_000_000;
     let rig = Rig::new().await;

@@ -27,6 +27,7 @@ use crate::contract::docker_kit::{behind, in_both_ways, supervised as bench};
 const CONFIGURED: &str = "longshore-test/configured:latest";
 
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn a_missing_engine_comes_with_a_hint() {
     for address in ["unix:///nonexistent/docker.sock", "tcp://127.0.0.1:1"] {
         let error = DockerEngine::connect(Some(address)).await.err().unwrap();
@@ -57,6 +58,7 @@ fn unix_now() -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn twenty_requests_for_an_image_make_one_pull() {
     let bench = bench().await;
     let reference = pushed().await;
@@ -86,6 +88,7 @@ async fn twenty_requests_for_an_image_make_one_pull() {
 }
 
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn a_missing_tag_is_reported_with_the_reason() {
     let bench = bench().await;
     let reference = pushed().await.replace(":v1", ":v2");
@@ -104,6 +107,7 @@ async fn config_of(image: &str) -> ImageConfig {
 }
 
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn a_chain_of_commits_keeps_the_images_own_configuration() {
     for bench in in_both_ways().await {
         for image in [CONFIGURED, IMAGE] {
@@ -145,6 +149,7 @@ fn kept_as(kept: &ImageConfig, original: &ImageConfig) {
 
 /// When it commits a sparse file, the Docker Engine writes the holes as zeros.
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn a_sparse_file_that_a_commit_writes_in_full_is_reported() {
     let [supervised, direct] = in_both_ways().await;
     // The containerd store does not say where a container's files are: only a supervisor sees them.
@@ -164,6 +169,7 @@ async fn a_sparse_file_that_a_commit_writes_in_full_is_reported() {
 }
 
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn the_kernel_enforces_limits_and_hardening() {
     for bench in in_both_ways().await {
         let mut spec = bench.spec(
@@ -212,6 +218,7 @@ pub async fn run_out_of_memory(bench: &Bench<DockerEngine>) -> Ran {
 }
 
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn an_oom_kill_differs_from_a_kill() {
     for bench in in_both_ways().await {
         let ran = run_out_of_memory(&bench).await;
@@ -222,6 +229,7 @@ async fn an_oom_kill_differs_from_a_kill() {
 }
 
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn injected_files_belong_to_the_steps_user_and_nothing_else_changes() {
     for bench in in_both_ways().await {
         let script =
@@ -243,6 +251,7 @@ async fn injected_files_belong_to_the_steps_user_and_nothing_else_changes() {
 /// In this image, `/bin` is a link to `usr/bin`. The file that precedes it in the tar is larger than the amount that
 /// the worker buffers before it queries the Docker Engine.
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn sources_in_the_images_program_directory_leave_its_shell() {
     for bench in in_both_ways().await {
         let spec = bench.spec("/bin/tool; readlink /bin; stat -c '%U %a' /usr/bin; stat -c %s /a-large");
@@ -266,6 +275,7 @@ async fn sources_in_the_images_program_directory_leave_its_shell() {
 }
 
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn a_link_does_not_replace_the_images_files() {
     for bench in in_both_ways().await {
         let spec = bench.spec("ls /etc/passwd; readlink /empty");
@@ -291,6 +301,7 @@ async fn a_link_does_not_replace_the_images_files() {
 }
 
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn a_step_that_is_not_root_opens_its_streams_by_name() {
     for bench in in_both_ways().await {
         let mut spec = bench.spec("echo both | tee /dev/stderr; echo out > /dev/stdout");
@@ -307,6 +318,7 @@ async fn a_step_that_is_not_root_opens_its_streams_by_name() {
 }
 
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn a_new_working_directory_belongs_to_the_steps_user() {
     for bench in in_both_ways().await {
         let script = "touch here; stat -c '%U %a %n' /made /made/for/it /home";
@@ -322,6 +334,7 @@ async fn a_new_working_directory_belongs_to_the_steps_user() {
 }
 
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn a_steps_own_name_resolves_and_ipv6_has_a_loopback() {
     for bench in in_both_ways().await {
         for network in [Network::None, Network::Bridge] {
@@ -336,6 +349,7 @@ async fn a_steps_own_name_resolves_and_ipv6_has_a_loopback() {
 }
 
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn a_command_of_an_unknown_user_cannot_be_started() {
     for bench in in_both_ways().await {
         let mut spec = bench.spec("true");
@@ -352,6 +366,7 @@ async fn a_command_of_an_unknown_user_cannot_be_started() {
 }
 
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn a_removed_snapshot_leaves_no_image_behind() {
     for bench in in_both_ways().await {
         let snapshot = bench.committed("echo kept > /file").await;
@@ -372,6 +387,7 @@ async fn a_removed_snapshot_leaves_no_image_behind() {
 }
 
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn a_snapshot_that_a_stopped_worker_removed_goes_when_the_worker_that_used_it_stops() {
     let remover = bench().await;
     let user = bench().await;
@@ -399,6 +415,7 @@ async fn until_gone(image_id: &str) {
 
 /// Neither the supervisor's mount nor injected files leave traces in an image.
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn a_commit_has_only_the_steps_files() {
     let bench = bench().await;
     let before = bench.committed("true").await;

@@ -85,6 +85,7 @@ async fn relay(near: &mut UnixStream, far: &mut UnixStream, change: fn(&mut [u8]
 /// On a busy machine, Docker Engine 20.10 learns of one OOM kill in twenty only after the container has exited, and
 /// then leaves `OOMKilled` unset.
 #[tokio::test]
+#[ignore = "long: a fault of a real Engine"]
 async fn an_oom_kill_is_known_although_the_containers_state_lacks_it() {
     fn unset(answer: &mut [u8]) {
         let set = br#""OOMKilled":true"#;
@@ -105,6 +106,7 @@ async fn an_oom_kill_is_known_although_the_containers_state_lacks_it() {
 }
 
 #[tokio::test]
+#[ignore = "long: a fault of a real Engine"]
 async fn one_error_of_the_engine_leaves_no_namespace_after_the_end() {
     static FAILS: AtomicBool = AtomicBool::new(false);
     fn fail_one_list(answer: &mut [u8]) {
@@ -130,6 +132,7 @@ async fn one_error_of_the_engine_leaves_no_namespace_after_the_end() {
 }
 
 #[tokio::test]
+#[ignore = "long: a fault of a real Engine"]
 async fn a_broken_connection_to_the_engine_is_reported_at_once() {
     for call in ["/wait", "/attach"] {
         let Proxied { bench, cut, _dir } = proxied(true).await;
@@ -148,6 +151,7 @@ async fn a_broken_connection_to_the_engine_is_reported_at_once() {
 
 /// The worker and the supervisor are connected directly.
 #[tokio::test]
+#[ignore = "long: a fault of a real Engine"]
 async fn a_supervised_command_does_not_need_the_engine() {
     let Proxied { bench, cut, _dir } = proxied(false).await;
     let spec = bench.spec("trap 'echo down; exit 4' TERM; echo up; sleep 3600 & wait");
@@ -164,6 +168,7 @@ async fn a_supervised_command_does_not_need_the_engine() {
 }
 
 #[tokio::test]
+#[ignore = "long: a fault of a real Engine"]
 async fn a_command_that_closes_its_output_goes_on_and_its_exit_code_counts() {
     for bench in in_both_ways().await {
         let ran = bench.run_script("echo up; exec >&- 2>&-; sleep 1; exit 4").await;
@@ -174,6 +179,7 @@ async fn a_command_that_closes_its_output_goes_on_and_its_exit_code_counts() {
 
 /// A kill from outside is never the step's fault, and must be reported at once.
 #[tokio::test]
+#[ignore = "long: a fault of a real Engine"]
 async fn a_container_that_is_killed_from_outside_is_reported_at_once() {
     let bench = bench().await;
     let running = bench.spec("echo up; sleep 3600");
@@ -199,6 +205,7 @@ const TREE: &str = "trap '' TERM; (trap '' TERM; setsid sleep 3601 &); sh -c 'tr
 
 /// When a command has ended or was stopped, all that it started is gone, however it tried to escape.
 #[tokio::test]
+#[ignore = "long: a fault of a real Engine"]
 async fn no_process_is_left_behind() {
     let bench = bench().await;
     let processes = async |name: &ContainerName| {
@@ -223,6 +230,7 @@ async fn no_process_is_left_behind() {
 
 /// P17: nothing runs on if the worker never comes back.
 #[tokio::test]
+#[ignore = "long: a fault of a real Engine"]
 async fn p17_containers_that_nobody_adopts_end() {
     let mut bench = bench().await;
     // Allow a few seconds, because the orphan timeout begins at the supervisor's start, which the worker learns of only

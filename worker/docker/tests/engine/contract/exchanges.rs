@@ -74,6 +74,7 @@ async fn root_exchanges_layers() {
 }
 
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn the_viewer_exchanges_layers() {
     children_get_the_files_before_and_after_they_are_copied(with_viewer().await).await;
 }
@@ -128,6 +129,7 @@ async fn reserved_names_are_refused_and_leave_the_container_usable() {
 }
 
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn a_worker_that_only_commits_makes_ordinary_images_of_exchanged_ones() {
     let exchanging = own_or_viewer().await;
     let (parent, _) = sealed(&exchanging, IMAGE, WRITE, SnapshotWay::Exchange).await;

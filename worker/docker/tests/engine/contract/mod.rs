@@ -26,8 +26,15 @@ mod services;
 mod shells;
 mod snapshots;
 
-/// Generates one test for each listed function.
+/// Generates one test for each listed function. A marker before the kit is put on each test.
 macro_rules! tests {
+    (#[$marker:meta] $kit:expr, $($module:ident::$rule:ident),*) => {
+        $(#[tokio::test]
+        #[$marker]
+        async fn $rule() {
+            crate::contract::$module::$rule(crate::contract::bench::Bench::new($kit).await).await;
+        })*
+    };
     ($kit:expr, $($module:ident::$rule:ident),*) => {
         $(#[tokio::test]
         async fn $rule() {
@@ -36,15 +43,16 @@ macro_rules! tests {
     };
 }
 
-/// Runs a suite on both the fake and Docker. If `direct` is set, commands run without supervisors.
+/// Runs a suite on both the fake and Docker. If `direct` is set, commands run without supervisors. A marker is
+/// put on the tests on Docker.
 macro_rules! suite {
-    ($name:ident, direct: $direct:expr, $($module:ident::$rule:ident),* $(,)?) => {
+    ($name:ident, direct: $direct:expr, $(#[$marker:meta])? $($module:ident::$rule:ident),* $(,)?) => {
         mod $name {
             mod on_the_fake {
                 tests!(crate::contract::fake::kit($direct), $($module::$rule),*);
             }
             mod on_docker {
-                tests!(crate::contract::docker_kit::kit($direct), $($module::$rule),*);
+                tests!($(#[$marker])? crate::contract::docker_kit::kit($direct), $($module::$rule),*);
             }
         }
     };
@@ -60,7 +68,9 @@ macro_rules! way {
         }
     };
     (supervised, $($module:ident::$rule:ident),*) => { suite!(supervised, direct: false, $($module::$rule),*); };
-    (direct, $($module:ident::$rule:ident),*) => { suite!(direct, direct: true, $($module::$rule),*); };
+    (direct, $($module:ident::$rule:ident),*) => {
+        suite!(direct, direct: true, #[ignore = "long: the contract again, without supervisors"] $($module::$rule),*);
+    };
 }
 
 /// Generates the test suite for one part of the `Engine` trait.
@@ -231,6 +241,7 @@ mod of_shells_on_docker {
 /// services, exclusive caches), and changes of limits, for which the worker creates a new container.
 mod under_runsc {
     tests!(
+        #[ignore = "long: the contract again, under gVisor"]
         crate::contract::docker_kit::under("runsc"),
         host::p10_a_container_shows_that_its_worker_was_here,
         host::commands_run_by_a_supervisor,

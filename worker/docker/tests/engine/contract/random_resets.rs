@@ -82,11 +82,13 @@ const WITH_OWN_TIMES: [&str; 4] = ["", ".dockerenv", "etc", "etc/mtab"];
 type Tree = BTreeMap<PathBuf, (String, (i64, i64))>;
 
 #[tokio::test]
+#[ignore = "long: many random changes on a real Engine"]
 async fn the_next_row_sees_the_files_of_a_new_container() {
     random_rows(supervised().await).await;
 }
 
 #[tokio::test]
+#[ignore = "long: many random changes on a real Engine"]
 async fn the_next_row_sees_the_files_of_a_new_container_with_a_viewer() {
     random_rows(with_viewer().await).await;
 }
@@ -125,6 +127,7 @@ async fn random_rows(bench: Bench<DockerEngine>) {
 }
 
 #[tokio::test]
+#[ignore = "long: many random changes on a real Engine"]
 async fn a_reset_says_whether_a_commit_would_lose_something_of_the_image() {
     let bench = supervised().await;
     let snapshot = parent(&bench).await;

@@ -23,10 +23,12 @@ macro_rules! on_both {
     ($($rule:ident),*) => {
         $(mod $rule {
             #[tokio::test]
+            #[ignore = "long: stays in the tier of its twin on Docker"]
             async fn on_the_fake() {
                 super::$rule(super::Bench::new(crate::contract::fake::kit(false)).await).await;
             }
             #[tokio::test]
+            #[ignore = "long: an edge case of a real Engine"]
             async fn on_docker() {
                 super::$rule(super::Bench::new(crate::contract::docker_kit::kit(false)).await).await;
             }
@@ -71,6 +73,7 @@ async fn a_reset_needs_a_baseline<E: Engine>(bench: Bench<E>) {
 }
 
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn on_docker_changes_that_keep_size_and_time_are_found() {
     let changes = [
         "touch -r /p/sub/f /time; echo PARENT > /p/sub/f; touch -r /time /p/sub/f",
@@ -83,6 +86,7 @@ async fn on_docker_changes_that_keep_size_and_time_are_found() {
 }
 
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn on_docker_a_directory_gets_its_mode_and_owner_back_in_any_container() {
     const LOOK: &str = "stat -c '%n %y %a %u' / /p/sub /tmp";
     let bench = supervised().await;
@@ -95,6 +99,7 @@ async fn on_docker_a_directory_gets_its_mode_and_owner_back_in_any_container() {
 }
 
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn on_docker_what_cannot_be_exact_or_is_dearer_than_a_container_is_refused() {
     let bench = supervised().await;
     let parent = "echo x > /one; ln /one /other; truncate -s 33M /large; mkdir /many; cd /many; seq 1000 | xargs touch";
@@ -115,6 +120,7 @@ async fn on_docker_what_cannot_be_exact_or_is_dearer_than_a_container_is_refused
 
 /// Removing the moved directory would empty the cache.
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn on_docker_a_directory_that_was_moved_with_a_mount_is_not_removed() {
     let bench = supervised().await;
     let mut spec = bench.spec("touch /a/b/kept; mv /a /moved; mkdir -p /a/b");
@@ -128,6 +134,7 @@ async fn on_docker_a_directory_that_was_moved_with_a_mount_is_not_removed() {
 }
 
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn on_docker_a_container_is_given_up_when_earlier_rows_make_each_reset_slow() {
     let bench = supervised().await;
     let snapshot = bench.committed("mkdir /many; cd /many; seq 900 | xargs touch").await;
@@ -146,6 +153,7 @@ async fn on_docker_a_container_is_given_up_when_earlier_rows_make_each_reset_slo
 }
 
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn on_docker_a_viewer_starts_when_it_is_wanted_and_again_when_it_has_ended() {
     let mut bench = supervised().await;
     bench.duty.uses_viewer = true;
@@ -172,6 +180,7 @@ async fn on_docker_a_viewer_starts_when_it_is_wanted_and_again_when_it_has_ended
 }
 
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn on_docker_a_viewer_goes_with_a_worker_that_is_killed() {
     let bench = with_viewer().await;
     let docker = behind().await;
@@ -188,6 +197,7 @@ async fn on_docker_a_viewer_goes_with_a_worker_that_is_killed() {
 }
 
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn on_docker_a_port_that_is_still_held_prevents_a_reset() {
     let bench = supervised().await;
     let mut spec = bench.spec("httpd -p 127.0.0.1:8080 -h /etc; wget -q -O /dev/null http://127.0.0.1:8080/passwd");
@@ -203,6 +213,7 @@ async fn on_docker_a_port_that_is_still_held_prevents_a_reset() {
 
 /// The image's lower layer still has the files that the parent hid.
 #[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
 async fn on_docker_directories_get_their_times_back_and_hidden_files_stay_hidden() {
     const LOOK: &str = "stat -c '%n %y %a %u' / /tmp $(find /p | sort)";
     let bench = supervised().await;
