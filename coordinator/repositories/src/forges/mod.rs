@@ -34,6 +34,8 @@ mod pull_request;
 mod pulls;
 mod sign_in;
 mod statuses;
+#[cfg(test)]
+mod tests;
 mod text;
 
 pub(crate) use self::budget::Budgets;

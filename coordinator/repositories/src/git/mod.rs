@@ -24,6 +24,8 @@ mod log;
 mod mirror;
 mod output;
 mod submodules;
+#[cfg(test)]
+mod tests;
 mod tree;
 
 pub use self::address::Address;
