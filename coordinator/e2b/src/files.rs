@@ -107,13 +107,13 @@ pub(crate) async fn upload(inside: Inside, request: Request) -> Result<Response,
     let unread = Unread::default();
     let mut form = Multipart::new(unread.counting(pieces), boundary);
     let mut all = Vec::new();
-    while let Some(field) = form.next_field().await.map_err(unreadable)? {
+    while let Some(field) = form.next_field().await.map_err(unreadable_form)? {
         if all.len() == FILES_MAX {
             return Err(Refusal::invalid(format!("a request can have at most {FILES_MAX} files")));
         }
         unread.reset();
         let name = path.as_deref().or(field.file_name()).ok_or_else(no_path)?.to_owned();
-        let pieces = field.inspect_ok(|_| unread.reset()).map_err(unreadable);
+        let pieces = field.inspect_ok(|_| unread.reset()).map_err(unreadable_form);
         all.push(written(&sandboxes.write(sandbox, inside.place(name), action.clone(), declared, pieces).await?));
     }
     Ok(Json(all).into_response())
@@ -181,4 +181,12 @@ fn no_path() -> Refusal {
 
 fn unreadable(error: impl Display) -> SandboxError {
     SandboxError::Invalid(format!("the upload cannot be read: {error}"))
+}
+
+/// The parser's own message for a failed read leaves out the cause.
+fn unreadable_form(error: multer::Error) -> SandboxError {
+    match error {
+        multer::Error::StreamReadFailed(cause) => unreadable(cause),
+        other => unreadable(other),
+    }
 }
