@@ -374,3 +374,6 @@ fn cpu_count(sandboxes: &Sandboxes, record: &Record) -> u64 {
 fn decoded(text: &str, times: usize) -> String {
     (0..times).fold(text.replace('+', " "), |text, _| percent_decode_str(&text).decode_utf8_lossy().into_owned())
 }
+
+#[cfg(test)]
+mod tests;

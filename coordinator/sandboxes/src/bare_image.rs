@@ -59,3 +59,6 @@ impl Sandboxes {
         Ok(is_allowed.then(|| BareImage { reference, setup: last_script(recipe) }))
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -215,14 +215,4 @@ fn staged(pattern: &str) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_pattern_stands_for_the_directory_above_its_first_wildcard() {
-        for (pattern, path) in [(".", ""), ("./a/b.txt", "/a/b.txt"), ("a/*", "/a"), ("a/**/b.py", "/a"), ("*.py", "")]
-        {
-            assert_eq!(staged(pattern), format!("{STAGE}{path}"));
-        }
-    }
-}
+mod tests;

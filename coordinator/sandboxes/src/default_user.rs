@@ -89,21 +89,4 @@ fn words(script: &str) -> impl Iterator<Item = &str> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_account_is_created_after_those_of_the_recipe_unless_it_is_needed_before() {
-        for (scripts, needed_at) in [
-            (["true", "./setup.sh"], Some(0)),
-            (["pip install --user x", "useradd -u 1000 app"], None),
-            (["useradd app", "chown user:user /srv"], Some(1)),
-            (["mkdir /home/user", "/usr/sbin/useradd -u 1000 user"], None),
-            (["groupadd docker", "adduser user docker"], Some(1)),
-        ] {
-            let run = |script: &str| Action::Run { script: script.to_owned(), user: None };
-            let instructions = scripts.map(|script| Instruction { action: run(script), nonce: None });
-            assert_eq!(DefaultUser::of(&instructions).needed_at, needed_at, "{scripts:?}");
-        }
-    }
-}
+mod tests;

@@ -204,3 +204,6 @@ fn apply(compose: Compose, replaces_main: bool, template: &mut Template) {
         equipment.startups.push(startup);
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -86,3 +86,6 @@ impl SandboxError {
         Self::Inside(Cause::Other.because("the sandbox's response does not match the request"))
     }
 }
+
+#[cfg(test)]
+mod tests;

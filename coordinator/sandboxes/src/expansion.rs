@@ -97,14 +97,4 @@ fn expanding(text: &str) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_variables_are_expanded() {
-        let word = expanding("$A ${A}b ${B:-\"${A}\"} $$ $1 `id` $(id) \"q\" 'r' \\n");
-        let printed =
-            std::process::Command::new("sh").args(["-c", &format!("v_A=a; x={word}; printf %s \"$x\"")]).output();
-        assert_eq!(printed.unwrap().stdout, b"a ab a $$ $1 `id` $(id) \"q\" 'r' \\n");
-    }
-}
+mod tests;

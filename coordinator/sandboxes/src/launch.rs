@@ -235,3 +235,6 @@ fn ending_of(outcome: &Outcome) -> Ending {
         other => Ending::Failed(other.to_string()),
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -53,6 +53,8 @@ mod error;
 mod expansion;
 mod files;
 mod finish;
+#[cfg(test)]
+mod fixtures;
 mod internal;
 mod launch;
 mod lifecycle;

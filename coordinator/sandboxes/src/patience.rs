@@ -58,3 +58,6 @@ impl Patience {
         self.until.is_some_and(|until| Instant::now() >= until)
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -80,3 +80,6 @@ fn is_variable(name: &str) -> bool {
     name.starts_with(|first: char| !first.is_ascii_digit())
         && name.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'_')
 }
+
+#[cfg(test)]
+mod tests;

@@ -135,3 +135,6 @@ impl Sandboxes {
         !join_all(self.spares.remove(is_meant).into_iter().map(|run| self.cancel_or_log(run))).await.is_empty()
     }
 }
+
+#[cfg(test)]
+mod tests;

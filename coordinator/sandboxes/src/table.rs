@@ -228,3 +228,6 @@ fn document(record: &Record) -> DocumentChanges {
 pub(crate) fn id_part(text: &str) -> String {
     blake3::hash(text.as_bytes()).to_hex()[..32].to_owned()
 }
+
+#[cfg(test)]
+mod tests;

@@ -41,6 +41,12 @@ impl Answer {
         self
     }
 
+    /// Asserts that the request has failed with this status, and that the response contains these words.
+    #[track_caller]
+    pub fn assert_error(&self, status: u16, words: &str) {
+        assert!(self.status == status && self.text().contains(words), "expected {status} with {words:?}, got {self:?}");
+    }
+
     /// The body as text.
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()

@@ -4,9 +4,7 @@
 use longshore_core::view::{RunView, StepPhase};
 use longshore_engine::Containers as _;
 use longshore_protocol::Outcome;
-use serde_json::{Value, json};
-use sqlx::ConnectOptions as _;
-use sqlx::sqlite::SqliteConnectOptions;
+use serde_json::json;
 
 use crate::{FakeEngine, Fleet, eventually, until};
 
@@ -43,7 +41,7 @@ impl Fleet {
 
     /// Promise 1: a run and its steps settle once, and once more for each retry by a user.
     async fn check_settled_once(&self, view: &RunView) {
-        let journal = self.journal(view).await;
+        let journal = self.journal(view.summary.run).await;
         let of_type = |kind: &'static str| journal.iter().filter(move |entry| entry["type"] == kind);
         assert_eq!(of_type("run_settled").count(), 1 + view.summary.retries as usize, "{journal:?}");
         for step in &view.steps {
@@ -69,15 +67,6 @@ impl Fleet {
                 assert_eq!(stored, output.total(), "bytes of {}, attempt {}", step.step, attempt.attempt);
             }
         }
-    }
-
-    async fn journal(&self, view: &RunView) -> Vec<Value> {
-        let options = SqliteConnectOptions::new().filename(self.site().database()).read_only(true);
-        let mut connection = options.connect().await.expect("the coordinator's database opens");
-        let query = sqlx::query_scalar("SELECT entry FROM journal WHERE run = $1 ORDER BY seq");
-        let entries = query.bind(view.summary.run.to_string()).fetch_all(&mut connection).await;
-        let entries: Vec<String> = entries.expect("the store has a table `journal`");
-        entries.iter().map(|entry| serde_json::from_str(entry).expect("an entry is JSON")).collect()
     }
 }
 

@@ -11,13 +11,14 @@
 //!
 //! 1. `builder` holds the settings, and the hooks that change them.
 //! 2. `fleet` starts, stops and restarts the coordinator and the workers.
-//! 3. `api` sends requests, and `wait` waits for their effects.
+//! 3. `api` sends requests, `wait` waits for their effects, and `database` reads what no route shows.
 //! 4. `e2b` is a client of sandboxes, and `templates` lets the fake Engine build theirs.
 //! 5. `check` is how every test ends.
 
 mod api;
 mod builder;
 mod check;
+mod database;
 mod e2b;
 mod fleet;
 mod templates;
@@ -31,6 +32,7 @@ pub use reqwest::{Method, RequestBuilder, StatusCode};
 
 pub use self::api::Answer;
 pub use self::builder::{ADMIN_TOKEN, BASE_IMAGE, Builder, Site, sandbox_config};
+pub use self::database::Document;
 pub use self::e2b::{E2b, Sandbox, frames, output_of};
 pub use self::fleet::Fleet;
 pub use self::wait::{eventually, until, within};
