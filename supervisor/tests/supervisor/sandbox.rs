@@ -13,6 +13,7 @@ use longshore_supervisor::wire::{
     Acked, Clean, Cleaned, CommandState, Decoder, Exit, FromSupervisor, Offsets, StartCommand, Stream, SupervisorHello,
     ToSupervisor, VERSION, WorkerHello, encode,
 };
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 /// How long to wait for an answer. Only a test that fails waits so long.
@@ -69,6 +70,7 @@ impl Sandbox {
             .arg(CAPABILITIES)
             .args(options)
             .stdin(Stdio::null())
+            .stdout(Stdio::piped())
             .spawn()
             .expect("unshare, of util-linux");
         Self { directory, listener: Some(listener), child }
@@ -137,14 +139,33 @@ impl Sandbox {
     pub(crate) fn exit_status(&mut self) -> ExitStatus {
         self.child.wait().unwrap()
     }
+
+    /// The id of process 1 on the host. `None` before `unshare` has started that process, and after its end.
+    fn process_1(&mut self) -> Option<Pid> {
+        // After `unshare` has been reaped, its id may belong to another process.
+        if !matches!(self.child.try_wait(), Ok(None)) {
+            return None;
+        }
+        let unshare = self.child.id();
+        let children = fs::read_to_string(format!("/proc/{unshare}/task/{unshare}/children")).ok()?;
+        Pid::from_raw(children.trim().parse().ok()?)
+    }
 }
 
 impl Drop for Sandbox {
     fn drop(&mut self) {
-        // Because of `--kill-child`, this also kills process 1, and therefore every process in the container. The child
-        // may have exited already.
+        // Killing process 1 kills every process in the container. `--kill-child` is not enough for that: the kernel
+        // forgets the request when the supervisor changes its effective user. Both processes may have exited already.
+        let process_1 = self.process_1();
         let _ = self.child.kill();
+        if let Some(pid) = process_1 {
+            let _ = kill_process(pid, Signal::KILL);
+        }
         let _ = self.child.wait();
+        // The pipe closes when process 1 has ended, so the test does not end before it.
+        if let Some(mut output) = self.child.stdout.take() {
+            let _ = std::io::copy(&mut output, &mut std::io::stdout());
+        }
     }
 }
 

@@ -41,6 +41,12 @@ impl Answer {
         self
     }
 
+    /// Asserts that the request has failed with this status, and that the response contains these words.
+    #[track_caller]
+    pub fn assert_error(&self, status: u16, words: &str) {
+        assert!(self.status == status && self.text().contains(words), "expected {status} with {words:?}, got {self:?}");
+    }
+
     /// The body as text.
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
@@ -113,9 +119,9 @@ impl Fleet {
         run
     }
 
-    /// A run as it is now.
+    /// A run of any tenant, as it is now.
     pub async fn run(&self, run: RunId) -> RunView {
-        self.get(&format!("/v1/runs/{run}")).await.ok().parse()
+        self.get(&format!("/v1/runs/{run}?tenant=*")).await.ok().parse()
     }
 
     /// Waits until a run has settled.
@@ -126,7 +132,7 @@ impl Fleet {
 
     /// The runs of all tenants, newest first. `query` holds filters of `GET /v1/runs`, such as `sandboxes=true`.
     pub async fn runs(&self, query: &str) -> Vec<RunSummary> {
-        let list: RunList = self.get(&format!("/v1/runs?limit=1000&{query}")).await.ok().parse();
+        let list: RunList = self.get(&format!("/v1/runs?tenant=*&limit=1000&{query}")).await.ok().parse();
         assert!(list.next.is_none(), "the fleet has more runs than one page holds");
         list.runs
     }
@@ -137,7 +143,7 @@ impl Fleet {
     }
 
     pub(crate) async fn request_log(&self, run: RunId, query: &[(&str, &str)]) -> Answer {
-        let request = self.request(Method::GET, &format!("/v1/runs/{run}/logs"));
+        let request = self.request(Method::GET, &format!("/v1/runs/{run}/logs?tenant=*"));
         Answer::of(request.query(query).header("accept", "text/plain")).await.ok()
     }
 }
