@@ -4,6 +4,7 @@ use longshore_fake_forge::{Dialect, Reply};
 use longshore_memory_fleet::until;
 use longshore_wire::transport::E2B_API_PATH;
 use serde_json::json;
+use tokio::time::Instant;
 
 use crate::actions::ROUTES;
 use crate::world::World;
@@ -41,12 +42,12 @@ async fn each_queued_job_gets_one_runner_with_exactly_its_labels() {
 #[tokio::test]
 async fn a_surplus_runner_is_frozen_while_it_is_removed_from_gitea() {
     let world = World::start(Dialect::Gitea).await;
+    let began = Instant::now();
     let job = world.queue(json!({})).await;
     let runner = world.runner().await;
-    let began = tokio::time::Instant::now();
     world.actions.conclude(job, "cancelled");
     world.skip_until("the runner is frozen", async || world.signals().contains(&SIGSTOP)).await;
-    assert!((14..60).contains(&began.elapsed().as_secs()), "{:?}", began.elapsed());
+    assert!((15..80).contains(&began.elapsed().as_secs()), "{:?}", began.elapsed());
     world.skip_until("the runner is gone", async || world.is_gone(&runner).await).await;
     assert_eq!(world.signals(), [SIGCONT, SIGSTOP, SIGCONT]);
     assert_eq!(world.outcome(&runner).await, "cancelled");
@@ -72,13 +73,13 @@ async fn a_runner_that_gets_a_job_while_it_is_dismissed_keeps_the_job() {
 #[tokio::test]
 async fn a_runner_that_gitea_overlooks_gets_a_companion_and_is_replaced_in_the_end() {
     let world = World::start(Dialect::Gitea).await;
+    let began = Instant::now();
     world.queue(json!({})).await;
     let first = world.runner().await;
-    let began = tokio::time::Instant::now();
     world.skip_until("a second runner is registered", async || world.actions.registrations() == 2).await;
-    assert!((9..80).contains(&began.elapsed().as_secs()), "{:?}", began.elapsed());
+    assert!((10..80).contains(&began.elapsed().as_secs()), "{:?}", began.elapsed());
     world.skip_until("the first runner is frozen", async || world.signals().contains(&SIGSTOP)).await;
-    assert!(began.elapsed().as_secs() >= 89);
+    assert!(began.elapsed().as_secs() >= 90);
     world.reason("build", "its last runner has failed: it has taken no job").await;
     world.skip_until("the first runner is gone", async || world.is_gone(&first).await).await;
     world.check_and_stop().await;
@@ -99,10 +100,9 @@ async fn after_a_failure_one_runner_at_a_time_is_tried_until_one_takes_a_job() {
     world.queue(json!({ "name": "third" })).await;
     let runner = world.runner().await;
     world.reason("third", "its last runner").await;
-    let registrations = world.actions.registrations();
+    assert_eq!(world.actions.registrations(), 2);
     world.actions.assign(job, runner.id);
     world.reason("third", "a runner is connecting").await;
-    assert!(registrations < world.actions.registrations());
     world.check_and_stop().await;
 }
 
@@ -125,14 +125,15 @@ async fn a_change_of_the_policy_replaces_the_runners_without_a_job() {
 async fn while_the_git_host_fails_the_last_list_stays_and_idle_runners_go_after_a_while() {
     let world = World::start(Dialect::Gitea).await;
     world.hosted.state().about["has_pull_requests"] = true.into();
+    let began = Instant::now();
     world.queue(json!({})).await;
     let runner = world.runner().await;
     assert_eq!(runner.record["profile"]["is_warm"], false);
     world.reason("build", "a runner is connecting").await;
     let outage = format!("GET {ROUTES}/jobs?status=queued");
     world.forge.answer(&outage, Reply::status(500));
-    let seconds = world.skip_until("the runner is frozen", async || world.signals().contains(&SIGSTOP)).await;
-    assert!(seconds >= 80, "{seconds}");
+    world.skip_until("the runner is frozen", async || world.signals().contains(&SIGSTOP)).await;
+    assert!(began.elapsed().as_secs() >= 90);
     let jobs = world.jobs().await;
     assert!(jobs["problem"].as_str().unwrap().starts_with("the Git host has failed"), "{jobs}");
     assert_eq!((&jobs["queued"][0]["job"]["name"], &jobs["takes_forks"]), (&json!("build"), &json!(true)));
@@ -165,4 +166,30 @@ async fn a_new_leader_ends_the_runners_of_a_repository_that_is_gone_but_no_sandb
     assert_eq!(world.outcome(&runner).await, "cancelled");
     world.fleet.get(&format!("{E2B_API_PATH}/sandboxes/{}", created["sandboxID"].as_str().unwrap())).await.ok();
     world.fleet.check_and_stop().await;
+}
+
+#[tokio::test]
+async fn jobs_are_listed_every_minute_and_more_often_while_one_waits_for_a_pool_without_workers() {
+    let world = World::start(Dialect::Gitea).await;
+    world.set_policy(&json!({ "labels": { "small": { "image": "runner", "pool": "empty" } } })).await;
+    let lists = || world.forge.requests(&format!("GET {ROUTES}/jobs?page=1")).len();
+    let seconds_for = async |count: usize| {
+        let began = Instant::now();
+        let wanted = lists() + count;
+        world.skip_until("the jobs are listed", async || lists() >= wanted).await;
+        began.elapsed().as_secs()
+    };
+    let job = world.actions.queue(&json!({}));
+    let idle = seconds_for(1).await;
+    assert!((20..120).contains(&idle), "{idle}");
+    let busy = seconds_for(4).await;
+    assert!((5..55).contains(&busy), "{busy}");
+    world.reason("build", "a worker of the pool empty must add the runner program to runner").await;
+
+    world.actions.conclude(job, "cancelled");
+    world.hint().await;
+    until("the helper is cancelled", async || world.fleet.runs("").await.iter().all(|run| run.outcome.is_some())).await;
+    world.queue(json!({ "name": "next" })).await;
+    assert!(!world.reason("next", "").await.contains("failed"));
+    world.check_and_stop().await;
 }

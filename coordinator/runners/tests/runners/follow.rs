@@ -4,6 +4,7 @@ use longshore_fake_forge::{Dialect, Reply};
 use longshore_memory_fleet::{eventually, until};
 use longshore_protocol::process::wall_ms;
 use serde_json::json;
+use tokio::time::Instant;
 
 use crate::actions::ROUTES;
 use crate::world::World;
@@ -40,6 +41,8 @@ async fn a_job_is_described_on_the_run_of_its_runner_while_it_runs() {
         "waited_ms": started_at_ms - queued_at_ms,
     });
     assert_eq!(taken, expected);
+    let ninety_days_ms = 7_776_000_000;
+    assert!((before_ms..=wall_ms()).contains(&(world.expiry_ms("taken_job").await - ninety_days_ms)));
     world.check_and_stop().await;
 }
 
@@ -71,8 +74,10 @@ async fn the_result_of_a_job_may_lag_behind_its_program_but_not_for_long() {
     assert_eq!(world.finish(job, &runner, "success").await, "passed");
 
     let (_, runner) = world.begin(json!({})).await;
+    let began = Instant::now();
     runner.program.exit(0);
-    assert!(world.skip_until("the runner is gone", async || world.is_gone(&runner).await).await >= 19);
+    world.skip_until("the runner is gone", async || world.is_gone(&runner).await).await;
+    assert!(began.elapsed().as_secs() >= 20);
     assert_eq!(world.outcome(&runner).await, "failed");
     world.check_and_stop().await;
 }
@@ -82,10 +87,11 @@ async fn a_program_that_outlives_its_job_is_ended() {
     let world = World::start(Dialect::Gitea).await;
     let (job, runner) = world.begin(json!({})).await;
     world.until_busy(1).await;
+    let began = Instant::now();
     world.actions.conclude(job, "success");
     world.hint().await;
-    let seconds = world.skip_until("the runner is gone", async || world.is_gone(&runner).await).await;
-    assert!((19..75).contains(&seconds), "{seconds}");
+    world.skip_until("the runner is gone", async || world.is_gone(&runner).await).await;
+    assert!((20..70).contains(&began.elapsed().as_secs()), "{:?}", began.elapsed());
     assert_eq!(world.outcome(&runner).await, "passed");
     assert!(!world.signals().contains(&SIGTERM));
     world.check_and_stop().await;

@@ -2,6 +2,7 @@
 
 use longshore_fake_forge::Dialect;
 use longshore_memory_fleet::until;
+use longshore_protocol::process::wall_ms;
 use serde_json::{Value, json};
 
 use crate::world::World;
@@ -86,8 +87,13 @@ async fn emptying_the_caches_deletes_the_layers_and_no_older_job_brings_them_bac
     renewal(&world, json!({}), "success", "a").await;
     let (job, older) = world.begin(json!({})).await;
     world.until_busy(1).await;
+    let mut stored = world.documents("runner_layer").await.into_iter();
+    let layer = stored.find(|layer| layer["depth"] == 1).unwrap();
+    let began_ms = wall_ms();
     world.fleet.delete(&format!("{}/caches", world.path)).await.ok();
     until("the layer is deleted", async || layers(&world).await == json!([])).await;
+    let ten_minutes_ms = 600_000;
+    assert!((began_ms..=wall_ms()).contains(&(world.deletion_ms(&layer).await - ten_minutes_ms)));
     world.finish(job, &older, "success").await;
     assert!(world.scripts.take_log().is_empty());
 

@@ -12,16 +12,15 @@ use longshore_supervisor::calls::{Call, Program};
 use longshore_test_kit::wait::PATIENCE;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use sqlx::ConnectOptions as _;
-use sqlx::sqlite::{SqliteConnectOptions, SqliteConnection};
+use sqlx::sqlite::{SqliteConnectOptions, SqlitePool};
 use tokio::sync::mpsc::UnboundedReceiver;
-use tokio::time::{self, Instant};
+use tokio::time;
 
 use crate::actions::Actions;
 use crate::scripts::Scripts;
 
 /// How far the clock jumps at once. The fleet works in between, so no request times out because of the jumps.
-const JUMP: Duration = Duration::from_millis(500);
+const JUMP: Duration = Duration::from_secs(1);
 
 pub(crate) struct World {
     pub(crate) fleet: Fleet,
@@ -35,6 +34,7 @@ pub(crate) struct World {
     /// The repository's path in the coordinator's API.
     pub(crate) path: String,
     programs: Mutex<Vec<Played>>,
+    database: SqlitePool,
 }
 
 pub(crate) struct Runner {
@@ -64,8 +64,19 @@ impl World {
         let actions = Actions::serve(&forge);
         std::fs::write(fleet.dir().join("runner"), "program").unwrap();
         let programs = Mutex::default();
-        let mut world =
-            Self { fleet, forge, hosted, actions, scripts, supervisors, relays, path: String::new(), programs };
+        let database = SqlitePool::connect_lazy_with(SqliteConnectOptions::new().filename(fleet.site().database()));
+        let mut world = Self {
+            fleet,
+            forge,
+            hosted,
+            actions,
+            scripts,
+            supervisors,
+            relays,
+            path: String::new(),
+            programs,
+            database,
+        };
         world.set_policy(&json!({})).await;
         world.path = format!("/v1/repositories/{}", world.connect(json!({})).await["id"].as_str().unwrap());
         until("the jobs are listed", async || !world.jobs().await.is_null()).await;
@@ -76,11 +87,14 @@ impl World {
     pub(crate) async fn check_and_stop(self) {
         self.actions.conclude_all();
         self.connect(Value::Null).await;
-        self.hint().await;
         for program in self.programs.lock().iter() {
             program.exit(0);
         }
-        self.skip_until("the dispatcher has ended", async || self.documents("runners_view").await.is_empty()).await;
+        let has_ended = async || {
+            self.hint().await;
+            self.documents("runners_view").await.is_empty()
+        };
+        self.skip_until("the dispatcher has ended", has_ended).await;
         assert_eq!(json!([self.actions.runners(), self.documents("runner").await]), json!([[], []]));
         self.fleet.check_and_stop().await;
     }
@@ -91,7 +105,7 @@ impl World {
         let program = self.fleet.dir().join("runner");
         let mut runners = json!({ "labels": { "small": label, "tall": label }, "gitea": program });
         runners.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
-        let pools = json!({ "default": { "networks": ["none", "allow", "internet"] } });
+        let pools = json!({ "*": { "networks": ["none", "allow", "internet"] } });
         self.fleet.put("/v1/policy", &json!({ "pools": pools, "runners": runners })).await.ok();
     }
 
@@ -183,41 +197,48 @@ impl World {
         self.supervisors.calls(|call| if let Call::SignalAlone { signal, .. } = call { Some(*signal) } else { None })
     }
 
-    /// Lets the clock jump until a condition holds, and returns how many seconds have passed on it.
-    pub(crate) async fn skip_until(&self, what: &str, mut holds: impl AsyncFnMut() -> bool) -> u64 {
-        let began = Instant::now();
-        let really_began = std::time::Instant::now();
+    /// Lets the clock jump until a condition holds.
+    pub(crate) async fn skip_until(&self, what: &str, mut holds: impl AsyncFnMut() -> bool) {
+        let client = longshore_protocol::http::plain().no_proxy().build().unwrap();
+        let began = std::time::Instant::now();
         while !holds().await {
-            assert!(really_began.elapsed() < PATIENCE, "waited in vain until {what}");
+            assert!(began.elapsed() < PATIENCE, "waited in vain until {what}");
             jump().await;
             // These two round trips slow the clock down on a busy machine.
             self.jobs().await;
-            Answer::of(longshore_protocol::http::plain().no_proxy().build().unwrap().get(&self.forge.root)).await;
+            Answer::of(client.get(&self.forge.root)).await;
         }
-        began.elapsed().as_secs()
     }
 
     /// The stored documents of a kind.
     pub(crate) async fn documents(&self, kind: &str) -> Vec<Value> {
         let query = sqlx::query_scalar("SELECT json FROM documents WHERE kind = $1 ORDER BY id").bind(kind);
-        let texts: Vec<String> = query.fetch_all(&mut self.database().await).await.unwrap();
+        let texts: Vec<String> = query.fetch_all(&self.database).await.unwrap();
         texts.iter().map(|text| serde_json::from_str(text).unwrap()).collect()
     }
 
     /// Replaces a number wherever it is not zero in the documents of a kind. This gives a state that would take hours or
     /// many jobs to reach.
-    pub(crate) async fn overwrite(&self, kind: &str, field: &str, number: u32) {
+    pub(crate) async fn overwrite(&self, kind: &str, field: &str, number: u64) {
         let query =
             sqlx::query("UPDATE documents SET json = json_set(json, $1, $2) WHERE kind = $3 AND json ->> $1 > 0");
-        query.bind(format!("$.{field}")).bind(number).bind(kind).execute(&mut self.database().await).await.unwrap();
+        query.bind(format!("$.{field}")).bind(number.cast_signed()).bind(kind).execute(&self.database).await.unwrap();
+    }
+
+    /// When the only document of a kind expires.
+    pub(crate) async fn expiry_ms(&self, kind: &str) -> u64 {
+        let query = sqlx::query_scalar("SELECT expires_at_ms FROM documents WHERE kind = $1").bind(kind);
+        query.fetch_one(&self.database).await.unwrap()
+    }
+
+    /// When the snapshot of a layer is to be deleted.
+    pub(crate) async fn deletion_ms(&self, layer: &Value) -> u64 {
+        let all = self.documents("unwanted_snapshot").await;
+        all.iter().find(|it| it["snapshot"] == layer["files"]["snapshot"]).unwrap()["from_ms"].as_u64().unwrap()
     }
 
     async fn record(&self, runner: u64) -> Option<Value> {
         self.documents("runner").await.into_iter().find(|record| record["id"] == runner)
-    }
-
-    async fn database(&self) -> SqliteConnection {
-        SqliteConnectOptions::new().filename(self.fleet.site().database()).connect().await.unwrap()
     }
 }
 
