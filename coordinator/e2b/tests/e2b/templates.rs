@@ -41,7 +41,9 @@ async fn an_announced_build_gets_the_tag_in_its_name_and_those_of_its_list() {
     ] {
         let answer = announce(named).await;
         let build = &answer.json()["buildID"];
-        let expected = json!({ "templateID": "t", "buildID": build, "public": false, "names": ["t"], "aliases": ["t"], "tags": tags });
+        let expected = json!({
+            "templateID": "t", "buildID": build, "public": false, "names": ["t"], "aliases": ["t"], "tags": tags,
+        });
         assert_eq!((answer.status.as_u16(), answer.json()), (202, expected));
     }
     let with_tags = |count: u32| json!({ "name": "t", "tags": (0..count).map(|it| it.to_string()).collect::<Value>() });

@@ -21,7 +21,7 @@ async fn a_record_follows_a_jump_of_the_wall_clock() {
     let sandbox = load(&Table::default(), vec![record(stopped(1_000_000))]).await.remove(0);
     assert!(!sandbox.has_clock_jumped());
     // To the wall clock, which stays behind, this is a jump back.
-    tokio::time::advance(Duration::from_secs(600)).await;
+    tokio::time::advance(Duration::from_mins(10)).await;
     assert!(sandbox.has_clock_jumped());
     let SandboxState::Stopped { paused_at_ms, .. } = sandbox.record().state else { panic!() };
     assert!((399_000..430_000).contains(&paused_at_ms), "{paused_at_ms}");

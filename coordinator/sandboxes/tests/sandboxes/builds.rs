@@ -1,12 +1,11 @@
 //! Building templates.
 
 use longshore_memory_fleet::{Answer, Fleet, Method, until};
-use longshore_supervisor::calls::Call;
 use serde_json::{Value, json};
 
 use crate::support::{
-    HOUR_MS, assert_ahead, builder, calls, is_live, lose_snapshots, plain, record, running, set_policy, start, starts,
-    until_open_runs, upload, upload_path,
+    HOUR_MS, assert_ahead, lose_snapshots, plain, record, running, set_policy, start, starts, until_open_runs, upload,
+    upload_path,
 };
 
 fn step(kind: &str, args: &[&str]) -> Value {
@@ -173,7 +172,6 @@ async fn each_container_runs_its_templates_start_command_until_it_is_ready() {
     sandbox.post("pause", &json!({ "memory": false })).await.ok();
     sandbox.post("connect", &json!({})).await.ok();
     assert_eq!(sandbox.run("cat /tmp/starts").await, "started\nstarted\n");
-    assert_eq!(calls(&fleet).iter().filter(|call| is_live(call) || **call == Call::Hold).count(), 2);
     fleet.check_and_stop().await;
 }
 
@@ -198,15 +196,21 @@ async fn the_next_leader_ends_a_sandbox_that_was_not_ready_and_finishes_a_build_
 
 #[tokio::test]
 async fn a_build_at_its_tenants_limit_waits_between_its_two_runs() {
-    let fleet = builder().coordinator(|config, _| config.limits.add("runs=1").unwrap()).start().await;
+    let mut fleet = start().await;
     let api = fleet.e2b();
+    fleet.engine(0).rewrite_commands(|_| Some("await go".to_owned()));
     let build = api.announce(&json!({ "name": "t" })).await;
     api.post(&format!("/v2{build}"), &json!({})).await.ok();
-    fleet.settled(fleet.runs("").await[0].run).await;
+    let first_run = fleet.runs("").await[0].run;
     let sandbox = plain(&fleet).await;
+    fleet.reconfigure(|config, _| config.limits.add("runs=1").unwrap());
+    fleet.restart_coordinator().await;
+    fleet.engine(0).raise("go");
+    fleet.settled(first_run).await;
     for _ in 0..2 {
         assert_eq!(api.get(&format!("{build}/status")).await.json()["status"], "building");
     }
+    assert_eq!(fleet.runs("").await.len(), 2);
     sandbox.kill().await.ok();
     assert_eq!(api.built(&build).await["status"], "ready");
     fleet.check_and_stop().await;

@@ -5,8 +5,8 @@ use longshore_supervisor::calls::{Call, Cause};
 use serde_json::{Value, json};
 
 use crate::support::{
-    MIB, WEEK_SECS, assert_ahead, calls, containers, failed, is_live, plain, record, run_of, snapshot_count, start,
-    until_containers, until_state, unwanted,
+    MIB, WEEK_SECS, assert_ahead, assert_snapshot_released, calls, containers, failed, is_live, plain, record, run_of,
+    snapshot_count, start, until_containers, until_state, unwanted,
 };
 
 async fn connect(sandbox: &Sandbox, wanted: Value) -> u16 {
@@ -81,7 +81,7 @@ async fn a_sandbox_that_keeps_only_its_files_resumes_in_a_new_container_of_any_s
     assert_eq!(fleet.engine(0).limits(&containers(&fleet).await[0]).unwrap().memory_bytes, Some(64 * MIB));
     let resumed = record(&fleet, &sandbox).await;
     assert_eq!((&resumed["lost_processes"], &resumed["former_runs"]), (&json!(true), &json!([first_run])));
-    assert_eq!(unwanted(&fleet).await, [0]);
+    assert_snapshot_released(&fleet).await;
     fleet.check_and_stop().await;
 }
 
@@ -134,7 +134,7 @@ async fn killing_a_stored_sandbox_gives_up_its_files() {
     let sandbox = plain(&fleet).await;
     sandbox.post("pause", &json!({ "memory": false })).await.ok();
     sandbox.kill().await.ok();
-    assert_eq!(unwanted(&fleet).await, [0]);
+    assert_snapshot_released(&fleet).await;
     fleet.check_and_stop().await;
 }
 

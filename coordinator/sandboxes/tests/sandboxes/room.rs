@@ -1,5 +1,6 @@
 //! Finding memory for a sandbox that waits.
 
+use longshore_core::view::RunOutcome;
 use longshore_memory_fleet::{Builder, Method};
 use serde_json::json;
 
@@ -49,6 +50,6 @@ async fn a_request_that_waits_for_room_is_withdrawn_when_its_client_leaves() {
     request.abort();
     until_open_runs(&fleet, 1).await;
     let withdrawn = fleet.runs("sandboxes=true").await.remove(0);
-    assert_eq!(withdrawn.outcome, Some(longshore_core::view::RunOutcome::Cancelled));
+    assert_eq!(withdrawn.outcome, Some(RunOutcome::Cancelled));
     fleet.check_and_stop().await;
 }

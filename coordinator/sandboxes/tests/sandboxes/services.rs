@@ -1,6 +1,6 @@
 //! Sandboxes with several containers, and the start of their programs.
 
-use longshore_memory_fleet::{Answer, Fleet};
+use longshore_memory_fleet::{Answer, Fleet, frames, output_of};
 use longshore_supervisor::calls::{Call, Cause, Restart, Size};
 use serde_json::{Value, json};
 
@@ -56,8 +56,8 @@ async fn each_service_is_a_container_with_its_own_files_settings_and_memory() {
     );
     sandbox.service("cache").read("/tmp/f").await.assert_error(404, "has no service `cache`");
     for (target, limit) in [(sandbox.clone(), "512MiB"), (sandbox.service("db"), "64MiB")] {
-        let all = longshore_memory_fleet::frames(target.starting("oom")).await;
-        assert!(longshore_memory_fleet::output_of(&all, "stderr").contains(limit), "{all:?}");
+        let all = frames(target.starting("oom")).await;
+        assert!(output_of(&all, "stderr").contains(limit), "{all:?}");
     }
 
     calls(&fleet);
@@ -85,10 +85,9 @@ async fn a_sandbox_with_services_has_no_snapshot() {
 async fn programs_start_in_the_order_of_their_conditions_and_the_sandboxs_time_begins_afterwards() {
     let fleet = start().await;
     let mut app = after(running("await app"), "migrate", "service_completed_successfully");
-    app.as_object_mut().unwrap().extend(
-        [("tty", json!(true)), ("stdin_open", json!(true)), ("restart", json!("always"))]
-            .map(|(key, value)| (key.to_owned(), value)),
-    );
+    app["tty"] = true.into();
+    app["stdin_open"] = true.into();
+    app["restart"] = "always".into();
     // The check of a program that only has to complete is not run.
     let mut migrate = after(checked("false", &json!({})), "db", "service_healthy");
     migrate["command"] = json!(["sh", "-c", "echo migrated"]);
@@ -191,7 +190,8 @@ async fn a_project_brings_a_dockerfile_or_a_compose_file_with_its_variables_and_
     built.post("connect", &json!({})).await.ok();
     assert_eq!(built.run("cat /tmp/f").await, "built\n");
 
-    let composed = json!({ "longshore": { "project": "p", "compose": "compose.yaml", "main": "app", "variables": { "B": "given" } } });
+    let extras = json!({ "project": "p", "compose": "compose.yaml", "main": "app", "variables": { "B": "given" } });
+    let composed = json!({ "longshore": extras });
     assert_eq!(api.create(&composed).await.run("echo $A $B").await, "file given\n");
     assert_eq!(fleet.engine(0).calls("fill_volume"), 1);
 

@@ -5,7 +5,10 @@ use longshore_memory_fleet::{Scripted, until};
 use longshore_supervisor::calls::{Call, Reply};
 use serde_json::json;
 
-use crate::support::{HOUR_MS, assert_ahead, calls, lose_snapshots, plain, record, start, until_open_runs, unwanted};
+use crate::support::{
+    HOUR_MS, assert_ahead, assert_snapshot_released, calls, lose_snapshots, plain, record, start, until_open_runs,
+    unwanted,
+};
 
 #[tokio::test]
 async fn a_snapshot_has_the_files_and_settings_of_its_moment() {
@@ -41,7 +44,7 @@ async fn forks_are_like_their_parent_and_do_not_keep_their_snapshot() {
         let inherited = [&record["metadata"], &record["on_timeout"], &record["timeout_ms"], &record["reach"]["egress"]];
         assert_eq!(json!(inherited), json!([{ "k": "v" }, "pause", 70_000, "internet"]));
     }
-    assert_eq!(unwanted(&fleet).await, [0]);
+    assert_snapshot_released(&fleet).await;
     fleet.check_and_stop().await;
 }
 

@@ -49,7 +49,7 @@ async fn a_stock_is_refilled_only_to_its_size() {
         plain(&fleet).await;
         until_open_runs(&fleet, sandboxes + 2).await;
     }
-    // A submission that follows any surplus spare's is the barrier for this count.
+    // Submissions are handled in order, so a surplus spare would exist once this sandbox does.
     fleet.e2b_as("other").create(&json!({})).await;
     assert_eq!(fleet.runs("sandboxes=true").await.len(), 7);
     fleet.check_and_stop().await;

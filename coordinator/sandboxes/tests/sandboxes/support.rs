@@ -1,8 +1,9 @@
 //! What the tests of all topics share.
 
 use longshore_core::view::RunSummary;
+use longshore_driver::retention::Retention;
 use longshore_engine::{ContainerName, Containers as _, Snapshots as _};
-use longshore_memory_fleet::{Answer, E2b, Fleet, Method, Sandbox, Scope, until};
+use longshore_memory_fleet::{Answer, Builder, E2b, Fleet, Method, Sandbox, Scope, until};
 use longshore_protocol::RunId;
 use longshore_protocol::process::wall_ms;
 use longshore_supervisor::calls::{Call, Cause, Reply, Start};
@@ -13,7 +14,7 @@ pub(crate) const HOUR_MS: u64 = 3_600_000;
 pub(crate) const WEEK_SECS: u64 = 604_800;
 
 /// A fleet with one worker. The key `other` belongs to a second tenant, and is only for sandboxes.
-pub(crate) fn builder() -> longshore_memory_fleet::Builder {
+pub(crate) fn builder() -> Builder {
     Fleet::builder().sandboxes().token("other", "other", &[Scope::Sandbox])
 }
 
@@ -23,8 +24,7 @@ pub(crate) async fn start() -> Fleet {
 
 /// A fleet whose cleanup is on, so that runs can be pinned.
 pub(crate) async fn start_with_cleanup() -> Fleet {
-    let retention = longshore_driver::retention::Retention::default;
-    builder().coordinator(move |config, _| config.retention = Some(retention())).start().await
+    builder().coordinator(|config, _| config.retention = Some(Retention::default())).start().await
 }
 
 pub(crate) async fn plain(fleet: &Fleet) -> Sandbox {
@@ -105,6 +105,15 @@ pub(crate) async fn run_of(fleet: &Fleet, sandbox: &Sandbox) -> RunId {
 /// The times from which snapshots may be deleted.
 pub(crate) async fn unwanted(fleet: &Fleet) -> Vec<u64> {
     fleet.documents("unwanted_snapshot").await.iter().map(|it| it.value["from_ms"].as_u64().unwrap()).collect()
+}
+
+/// Asserts that the only snapshot is due for deletion, unless the leader has already deleted it.
+pub(crate) async fn assert_snapshot_released(fleet: &Fleet) {
+    let due = unwanted(fleet).await;
+    if due != [0] {
+        assert!(due.is_empty(), "{due:?}");
+        until("the snapshot is deleted", async || snapshot_count(fleet).await == 0).await;
+    }
 }
 
 pub(crate) async fn pinned(fleet: &Fleet) -> Vec<Value> {
