@@ -24,6 +24,7 @@ use longshore_driver::LeaderLease;
 use longshore_driver::queue::{Consumer as _, NextPass};
 use longshore_driver::request::Request;
 use longshore_fake_forge::{Dialect, FakeForge, Hosted, app_key};
+use longshore_protocol::Epoch;
 use longshore_protocol::process::{ordered_id, wall_ms};
 use longshore_protocol::secret::SecretValue;
 use longshore_repositories::Repositories;
@@ -60,6 +61,8 @@ struct Rig {
     access: Access,
     repositories: Repositories,
     dir: TempDir,
+    /// The term in which the writer saves.
+    epoch: Epoch,
     _leading: watch::Sender<bool>,
 }
 
@@ -79,9 +82,11 @@ impl Rig {
         let forge = if dialect == Dialect::Gitea { ForgeKind::Gitea } else { ForgeKind::Github };
         let repository = Repository { forge, ..record_of(&app) };
         let leading = watch::Sender::new(true);
-        let service = service_in(&dir, leading.subscribe()).await;
+        let store = SqliteStore::open(&dir.path().join("state.db")).await.unwrap();
+        let epoch = store.take_epoch("test").await.unwrap().unwrap();
+        let service = service_in(&dir, Arc::new(store), epoch, leading.subscribe());
         let repositories = Repositories::new(Arc::new(service), None);
-        Self { host, app, repository, access, repositories, dir, _leading: leading }
+        Self { host, app, repository, access, repositories, dir, epoch, _leading: leading }
     }
 
     fn service(&self) -> &Service {
@@ -139,9 +144,7 @@ impl Rig {
 }
 
 /// A service whose writer saves documents, and drops every other request.
-async fn service_in(dir: &TempDir, leading: watch::Receiver<bool>) -> Service {
-    let store: Arc<dyn Store> = Arc::new(SqliteStore::open(&dir.path().join("state.db")).await.unwrap());
-    let epoch = store.take_epoch("test").await.unwrap().unwrap();
+fn service_in(dir: &TempDir, store: Arc<dyn Store>, epoch: Epoch, leading: watch::Receiver<bool>) -> Service {
     // The callers wait for each reply, so one place is enough.
     let (commands, mut requests) = mpsc::channel(1);
     let writer = Arc::clone(&store);

@@ -6,10 +6,13 @@ use longshore_documents::repositories::{CommitState, Status, Tip};
 use longshore_driver::queue::{Consumer as _, NextPass};
 use longshore_fake_forge::Reply;
 use longshore_pipeline::EventName;
+use longshore_protocol::RunId;
 use longshore_protocol::process::wall_ms;
+use longshore_storage::store::batch::{Batch, RunRow};
 use longshore_storage::store::documents::DocumentChanges;
 use longshore_wire::repositories::note::Topic;
 use longshore_wire::repositories::trigger::Trigger;
+use serde_json::json;
 use tokio::time::Instant;
 
 use super::{Rig, assert_due, deadline_of};
@@ -130,4 +133,25 @@ async fn a_new_event_replaces_the_statuses_of_the_steps_of_an_earlier_one() {
     rig.report(vec![status(&commit, "main", 2, CommitState::Passed)]).await;
     let inherited = "ci / old: success: Not a step of the newest run, which has passed";
     assert_eq!(rig.take_sent(), [inherited, "ci: success: Text"]);
+}
+
+#[tokio::test]
+async fn a_failed_run_from_before_claims_were_stored_still_counts() {
+    for (order, shown) in [("0", "ci: failure: Failed (branch old)"), ("1", "ci: success: Text")] {
+        let rig = Rig::gitea().await;
+        let commit = rig.app.git.commit("main", &[]);
+        let labels = json!({
+            "longshore.repository": rig.repository.label(), "longshore.status": "ci", "longshore.order": order,
+            "commit": commit, "branch": "old",
+        });
+        let summary = json!({
+            "run": RunId::new(), "name": "p", "tenant": "team", "labels": labels, "submitted_at_ms": 0,
+            "outcome": "failed", "cancelling": false, "steps_total": 0, "steps_settled": 0,
+        });
+        let summary = serde_json::from_value(summary).unwrap();
+        let runs = vec![RunRow { change: 1, summary, pipeline_hash: "hash".to_owned(), done: true }];
+        rig.service().store.save(rig.epoch, &Batch { runs, ..Batch::default() }).await.unwrap();
+        rig.report(vec![status(&commit, "main", 2, CommitState::Passed)]).await;
+        assert_eq!(rig.take_sent(), [shown]);
+    }
 }

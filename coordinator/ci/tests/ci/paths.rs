@@ -104,3 +104,18 @@ async fn a_pull_request_outside_the_paths_gets_a_status_without_a_run_once_the_s
     assert_eq!(world.verdict(&third.commit, "longshore/ci (pull_request)").await, "failure");
     world.fleet.check_and_stop().await;
 }
+
+#[tokio::test]
+async fn a_branch_relies_on_the_run_of_its_merge_base_although_the_default_branch_has_moved_on() {
+    let world = World::gitea().await;
+    let file = format!("{{name: ci, on: push, steps: [{{{TEST}, paths: [src]}}]}}");
+    let base = world.push("main", &[(FILE, &file), ("src/a", "good")]).await.commit;
+    for content in ["1", "2"] {
+        world.push("main", &[("src/b", content)]).await;
+    }
+    world.app.git.set_ref("refs/pull/1/head", &base);
+    let commit = world.app.git.commit("refs/pull/1/head", &[("README", "1")]);
+    world.app.git.set_ref("topic", &commit);
+    assert_eq!(world.unchanged_since(&world.announce("refs/heads/topic", &commit).await).await, [Some(base)]);
+    world.fleet.check_and_stop().await;
+}

@@ -1,5 +1,6 @@
 //! How pipeline files become runs.
 
+use longshore_memory_fleet::eventually;
 use longshore_wire::repositories::trigger::Trigger;
 use serde_json::json;
 
@@ -23,15 +24,20 @@ async fn a_push_runs_with_the_files_of_its_commit_and_gets_a_status() {
 #[tokio::test]
 async fn a_manual_event_passes_its_parameters_and_its_branch_to_the_run() {
     let world = World::gitea().await;
-    let file = "name: ci\non: manual\nparameters: {word: {default: a}}\nsteps:\n- name: a\n  image: i\n  run: echo $TEXT\n  \
-                env: {TEXT: '${{ parameters.word }} ${{ git.branch }} ${{ event.name }}'}";
+    let file = "
+name: ci
+on: manual
+parameters: {word: {default: a}}
+steps:
+- {name: a, image: i, run: echo $TEXT, env: {TEXT: '${{ parameters.word }} ${{ git.branch }} ${{ event.name }}'}}
+";
     let push = world.push("main", &[(FILE, file)]).await;
     world.fleet.post(&world.path("/events"), &json!({ "file": "ci.yaml", "parameters": { "word": "b" } })).await.ok();
     let started = async || {
         let list = world.fleet.get(&world.path("/events")).await.json();
         serde_json::from_value::<Trigger>(list["events"][0].clone()).unwrap().started.pop()
     };
-    let run = longshore_memory_fleet::eventually("the manual event has started", started).await.run.unwrap();
+    let run = eventually("the manual event has started", started).await.run.unwrap();
     assert_eq!(world.fleet.settled(run).await.summary.labels["commit"], push.commit);
     assert_eq!(world.fleet.log(run, "a").await, "b main manual\n");
     world.fleet.check_and_stop().await;

@@ -61,9 +61,13 @@ impl World {
     /// Pushes files, and waits until the event is processed and its runs have settled. A new branch starts at `main`.
     pub(crate) async fn push(&self, branch: &str, files: &[(&str, &str)]) -> Trigger {
         let name = format!("refs/heads/{branch}");
-        let commit = self.commit(&name, files);
+        self.announce(&name, &self.commit(&name, files)).await
+    }
+
+    /// Like [`push`](Self::push), for a ref that the test has moved itself.
+    pub(crate) async fn announce(&self, name: &str, commit: &str) -> Trigger {
         self.deliver("push", &json!({ "ref": name, "after": commit })).await;
-        self.processed(&name, &commit).await
+        self.processed(name, commit).await
     }
 
     /// Like [`push`](Self::push), for a pull request by `ada`. Its branch in the repository is `pull-NUMBER`.

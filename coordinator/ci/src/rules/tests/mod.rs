@@ -1,6 +1,7 @@
 #![allow(clippy::disallowed_methods, reason = "a new trigger reads the clock")]
 
 mod conclusions;
+mod evidence;
 mod statuses;
 
 use longshore_documents::repositories::{CommitState, Status, Tip};

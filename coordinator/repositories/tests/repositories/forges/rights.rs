@@ -1,13 +1,10 @@
 //! Whether the author of a pull request may push, and whether the repository knows the author.
 
-use std::time::Duration;
-
 use longshore_coordinator_repositories::forges::{ForgeError, PullRequest};
 use longshore_fake_forge::Reply;
 use serde_json::{Value, json};
 
 use super::Client;
-use crate::skip_time;
 
 const PERMISSION: &str = "GET /repos/acme/app/collaborators/*/permission";
 const TEAMS: &str = "GET /repos/acme/app/teams";
@@ -75,7 +72,8 @@ async fn an_assignee_on_gitea_may_write_unless_a_team_that_only_reads_could_be_t
 
 fn push(author: &Value, kind: &str, branch: &str, commit: &str) -> Value {
     let content = json!({ "HeadCommit": { "Sha1": commit } }).to_string();
-    json!({ "op_type": kind, "act_user_id": author["id"], "ref_name": format!("refs/heads/{branch}"), "content": content })
+    let name = format!("refs/heads/{branch}");
+    json!({ "op_type": kind, "act_user_id": author["id"], "ref_name": name, "content": content })
 }
 
 #[tokio::test]
@@ -90,17 +88,8 @@ async fn if_gitea_hides_the_teams_the_author_must_have_pushed_the_commit() {
         push(&author, "commit_repo", "topic", "older"),
     ];
     client.host.list(FEED, None, feed.clone());
-    let skip_delay = async {
-        loop {
-            // Short steps let the requests finish long before their timeout.
-            tokio::time::sleep(Duration::from_millis(20)).await;
-            if client.host.requests(FEED).len() == 2 {
-                skip_time(Duration::from_millis(200)).await;
-            }
-        }
-    };
-    let may_write = tokio::select! { answer = client.may_write(&pull) => answer, () = skip_delay => unreachable!() };
-    assert_eq!((may_write, client.host.requests(FEED).len()), (false, 3), "the first page is read once more");
+    assert!(!client.may_write(&pull).await);
+    assert_eq!(client.host.requests(FEED).len(), 3, "after a delay, the first page is read once more");
 
     feed.resize(60, feed[0].clone());
     feed.push(push(&author, "commit_repo", "topic", "abc"));

@@ -16,8 +16,8 @@ async fn fetched() -> (Mirrored, String) {
 
 /// Replaces the mirror's only pack, which is read-only.
 fn edit_pack(repo: &Mirrored, edit: impl FnOnce(&mut Vec<u8>)) {
-    let files = fs::read_dir(repo.home("mirror/objects/pack")).unwrap().map(|file| file.unwrap().path());
-    let pack: PathBuf = files.into_iter().find(|path| path.extension().unwrap() == "pack").unwrap();
+    let mut files = fs::read_dir(repo.home("mirror/objects/pack")).unwrap().map(|file| file.unwrap().path());
+    let pack: PathBuf = files.find(|path| path.extension().unwrap() == "pack").unwrap();
     let mut bytes = fs::read(&pack).unwrap();
     edit(&mut bytes);
     fs::remove_file(&pack).unwrap();

@@ -34,7 +34,8 @@ pub(super) fn reason<'a>(checkout: &'a CheckedOut, path: &str) -> &'a str {
 async fn a_pointer_is_replaced_by_its_content_and_keeps_its_mode() {
     let mut repo = Mirrored::new();
     store(&repo.origin.dir, "content");
-    let (full, empty) = (pointer("content"), pointer(""));
+    let full = pointer("content");
+    let empty = pointer("");
     repo.origin.commit_changes("main", "Program", &[Change::Executable("a.bin", full.as_bytes())]);
     let checkout = repo.advance(&[ATTRIBUTES, ("empty.bin", &empty), ("not-lfs", &full)]).await;
     assert_eq!(["a.bin", "empty.bin", "not-lfs"].map(|path| read(&checkout, path)), ["content", "", &full]);
