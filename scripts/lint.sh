@@ -41,7 +41,7 @@ crates() { cargo tree --locked --prefix none --format '{p} {f}' "$@" | sed 's/ (
 one_build() {
     local all package other
     all=$(crates --workspace --exclude longshore-sim)
-    for package in '' longshore{,-protocol,-supervisor,-engine,-worker-docker,-worker,-pipeline,-core,-coordinator{,-wire,-service,-sandboxes},-fake-engine,-tests}; do
+    for package in '' longshore{,-protocol,-supervisor,-engine,-worker-docker,-worker,-pipeline,-core,-coordinator{,-wire,-service,-sandboxes,-e2b,-ci,-repositories,-runners},-docker-api,-fake-engine,-tests}; do
         if [ "$package" ]; then other=$(crates --package "$package"); else other=$(crates --edges no-dev); fi
         other=$(comm -23 <(echo "$other") <(echo "$all"))
         if [ "$other" ]; then

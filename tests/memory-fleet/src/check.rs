@@ -1,10 +1,12 @@
 //! The checks that every test of a fleet ends with: each run has settled once, no log line is missing, and no container
 //! is left. `tests/src/check.rs` checks the same promises for real processes.
 
+use std::collections::HashMap;
+
 use longshore_core::view::{RunView, StepPhase};
 use longshore_engine::Containers as _;
 use longshore_protocol::Outcome;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::{FakeEngine, Fleet, eventually, until};
 
@@ -44,11 +46,11 @@ impl Fleet {
         let journal = self.journal(view.summary.run).await;
         let of_type = |kind: &'static str| journal.iter().filter(move |entry| entry["type"] == kind);
         assert_eq!(of_type("run_settled").count(), 1 + view.summary.retries as usize, "{journal:?}");
+        let retried = counts(of_type("retry_asked").filter_map(|entry| entry["steps"].as_array()).flatten());
+        let settled = counts(of_type("settled").map(|entry| &entry["execution"]));
         for step in &view.steps {
             let execution = json!(step.execution);
-            let retried = of_type("retry_asked").filter_map(|entry| entry["steps"].as_array()).flatten();
-            let retries = retried.filter(|retried| **retried == execution).count();
-            let settled = of_type("settled").filter(|entry| entry["execution"] == execution).count();
+            let [retries, settled] = [&retried, &settled].map(|counts| counts.get(&execution).copied().unwrap_or(0));
             assert_eq!((step.phase, settled), (StepPhase::Settled, 1 + retries), "{}: {journal:?}", step.step);
             if let (Some(Outcome::Passed), Some(last)) = (&step.outcome, step.attempts.last()) {
                 // Promise 2: a step passes only if its worker has reported that.
@@ -76,4 +78,13 @@ fn has_closed_logs(view: &RunView) -> bool {
 
 async fn containers(engine: &FakeEngine) -> Vec<String> {
     engine.containers().await.expect("the Engine lists its containers").iter().map(ToString::to_string).collect()
+}
+
+/// How often each value occurs.
+fn counts<'a>(values: impl Iterator<Item = &'a Value>) -> HashMap<&'a Value, usize> {
+    let mut counts = HashMap::new();
+    for value in values {
+        *counts.entry(value).or_default() += 1;
+    }
+    counts
 }
