@@ -44,6 +44,7 @@ with contextlib.ExitStack() as stack:
     # Only figures may reach the benchmark, whatever the programs print.
     figures = stack.enter_context(os.fdopen(os.dup(1), "w", buffering=1))
     os.dup2(2, 1)
+    stack.callback(services.stop, keeps_logs=False)
     add_address()
     host_image("runner")
     gitea = start_gitea(folder)

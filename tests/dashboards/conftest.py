@@ -22,10 +22,10 @@ def played(tmp_path_factory):
             # pytest's temporary directory cannot be used, because a Unix socket's path is limited to 108 bytes.
             sockets = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="longshore-")))
             scenario = Scenario(Fleet(tmp_path_factory.mktemp("fleet"), sockets, cleanup), prometheus)
-            try:
-                scenario.start_fleet()
-                with closing(Load(scenario.fleet)):
-                    scenario.play()
-            finally:
-                scenario.fleet.stop()
+            # After a failure the checker is left out, because the coordinator may be frozen.
+            cleanup.callback(scenario.fleet.stop_processes)
+            scenario.start_fleet()
+            with closing(Load(scenario.fleet)):
+                scenario.play()
+            scenario.fleet.stop()
         yield scenario

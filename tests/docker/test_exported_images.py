@@ -97,7 +97,7 @@ def team(user, registry):
     host = "127.0.0.1:" + registry()
     user.env["LONGSHORE_TOKEN"] = ADMIN
     user.coordinator().worker(ADMIN, "--network-allow", host)
-    return Team(user, host, random.Random(SEED))
+    return Team(user, host, random.Random(f"{SEED} {user.home.name}"))
 
 
 @pytest.mark.parametrize("cache", [pytest.param({"key": "build"}, marks=pytest.mark.short), False])

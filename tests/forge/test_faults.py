@@ -150,5 +150,7 @@ def test_a_download_of_sources_that_breaks_off_is_repeated_at_once(tmp_path):
             ended = fleet.run({"sources": [{"path": "src", "target": "/src"}], "run": "cat /src/file"}, token=ADMIN)
             assert (ended.outcome(), len(ended.steps["s"]["attempts"]), has_failed()) == ("passed", 1, True)
         finally:
-            fleet.stop()
-            line.shutdown()
+            try:
+                fleet.stop()
+            finally:
+                line.shutdown()

@@ -40,8 +40,10 @@ def test_each_final_commit_has_one_run_and_its_status(tmp_path):
             finals = push_all(app, [*coordinators, gitea], dice, fates)
             check(fleet, app, finals, fates)
         finally:
-            fleet.stop()
-            gitea.remove()
+            try:
+                fleet.stop()
+            finally:
+                gitea.remove()
 
 
 def push_all(app, victims, dice, fates):

@@ -6,6 +6,7 @@ was asked to stop has left no container. Runs that are still open, such as those
 
 import json
 import re
+import signal
 import sqlite3
 import subprocess
 from collections import Counter
@@ -49,7 +50,8 @@ def check_and_stop(members: list[Member], stop: Callable[[], None]) -> None:
     """Checks the runs of the coordinator that still runs, calls `stop`, and checks what the workers have left."""
     alive = [member for member in members if member.process.poll() is None]
     coordinators = [member for member in alive if member.args[0] in ("coordinator", "up")]
-    workers = {member.has_printed(r"ready \(id (\w+)"): member for member in alive if member.args[0] == "worker"}
+    ready = [member for member in alive if member.args[0] == "worker" and member.has_printed("(: ready)")]
+    workers = {member.has_printed(r"ready \(id (\w+)"): member for member in ready}
     try:
         if not coordinators:
             return
@@ -59,9 +61,11 @@ def check_and_stop(members: list[Member], stop: Callable[[], None]) -> None:
             workers |= {it["worker"]: coordinator.member for it in coordinator.get("/v1/workers").json()["workers"]}
     finally:
         stop()
-    # A worker leaves the containers of open runs to its successor (P10).
-    for worker, member in workers.items() if is_idle else ():
-        check_no_container_left(worker, member)
+    for worker, member in workers.items():
+        assert worker, f"the worker has not printed its id; see {member.process.log}"
+        # A worker leaves the containers of open runs to its successor (P10).
+        if is_idle and member.process.returncode != -signal.SIGKILL:
+            check_no_container_left(worker, member)
 
 
 def check_no_container_left(worker: str, member: Member) -> None:

@@ -55,6 +55,8 @@ def start(*names: str) -> None:
         _run("up", "--only", ",".join(missing), "--base-images", "--while", str(os.getpid()), *_flags)
         _variables.update(line.split("=", 1) for line in (DIRECTORY / "env").read_text().splitlines())
         _started.update(missing)
+        # Whatever the tests start from now on ends with the services, even if this process is killed.
+        os.environ["LONGSHORE_SERVICES"] = _variables["LONGSHORE_TEST_MARK"]
 
 
 def kill(name: str) -> None:

@@ -6,7 +6,7 @@ import shutil
 import subprocess
 import tempfile
 import uuid
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from tests.harness import ADMIN, AS_ROOT, BINARY, ROOT, as_root, until
@@ -169,13 +169,11 @@ class Host:
 @contextmanager
 def own_host(user, store="overlay2", inodes=20_000, programs=None, size="512M"):
     """`programs` is a directory in which the Engine looks for programs first."""
-    with loop_disk(size, inodes) as disk:
+    with loop_disk(size, inodes) as disk, ExitStack() as cleanup:
         host = Host(user, disk, store, programs)
-        try:
-            host.install()
-            user.env["LONGSHORE_TOKEN"] = ADMIN
-            user.coordinator()
-            yield host
-        finally:
-            user.stop()
-            host.services("down")
+        cleanup.callback(host.services, "down")
+        cleanup.callback(user.stop)
+        host.install()
+        user.env["LONGSHORE_TOKEN"] = ADMIN
+        user.coordinator()
+        yield host

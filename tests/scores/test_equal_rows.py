@@ -64,7 +64,7 @@ def test_a_row_ends_as_it_does_alone(user, image, alone, slots, hosts, cache, ki
     prepare = {"name": "prepare", "image": image, "cache": cache, "run": PREPARE}
     step = {"from": "prepare", "workdir": "/w", "cache": cache, "command": ["sh", "-ec", "${{ row.program }}"]}
     for is_first in [True, False] if cache else [True]:
-        random.Random(SEED).shuffle(rows)
+        random.Random(f"{SEED} {user.home.name}").shuffle(rows)
         user.ok("submit", user.file(prepare, step | user.rows(rows, key="id")))
         if killed != "nobody" and is_first:
             until("a row has its result", lambda: '"verdict"' in user.ok("results", "--format", "jsonl"))

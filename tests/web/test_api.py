@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.harness import ADMIN
+from tests.harness import ADMIN, SEED
 
 from .user import User, pipeline
 
@@ -187,7 +187,7 @@ def test_schemathesis_finds_no_server_error(fleet):
     command = [Path(sys.executable).with_name("schemathesis"), "run", f"{fleet.url}/openapi.json"]
     command += ["--header", f"Authorization: Bearer {ADMIN}", "--suppress-health-check", "all", "--no-shrink"]
     command += ["--checks", "not_a_server_error,response_schema_conformance,content_type_conformance"]
-    command += ["--seed", os.environ.get("SEED", "1"), "--max-examples", os.environ.get("EXAMPLES", "10")]
+    command += ["--seed", str(SEED), "--max-examples", os.environ.get("EXAMPLES", "10")]
     known = f'[parameters]\n"path.run" = "{run}"\n"path.step" = "a"\n'
     for config, selected in [
         (known, ["--exclude-path-regex", "/retry$"]),

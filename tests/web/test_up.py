@@ -1,12 +1,15 @@
 """`longshore up`: beside `longshore run`, after a kill, without a token, and with a webhook."""
 
 import queue
+import re
+import subprocess
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
+import pytest
 from standardwebhooks import Webhook
 
-from tests.harness import TIMEOUT_S, until
+from tests.harness import BINARY, TIMEOUT_S, until
 
 from .user import User, pipeline
 
@@ -39,6 +42,15 @@ def test_up_adopts_what_a_killed_one_left_running_and_commands_know_all_runs(tmp
     assert [name for _, name in listed] == ["later", "earlier"]
     assert here.cli("logs", "last", "a") == "before\nafter\n"
     assert here.cli("logs", listed[1][0], "a") == "old\n"
+
+
+@pytest.mark.short
+def test_up_prints_its_address_as_the_first_line_of_its_standard_output(user):
+    command = [BINARY, "up", "--listen", "127.0.0.1:0"]
+    with subprocess.Popen(command, env=user.env, stdout=subprocess.PIPE, text=True) as process:
+        first = process.stdout.readline()
+        process.terminate()
+    assert re.fullmatch(r"http://127\.0\.0\.1:\d+\n", first)
 
 
 def test_a_webhook_is_signed_retried_and_logged(up):

@@ -32,9 +32,8 @@ class User(Longshore):
         return self.start("ready", "worker", "--state", state, *flags, token=None)[1]
 
     def stop(self) -> None:
-        was_running = self.process and self.process.poll() is None
         super().stop()
-        assert not was_running or self.process.returncode == 0
+        assert not self.process or self.process.returncode == 0
 
     def cli(self, *args: str, stdin: str = "", code: int = 0) -> str:
         """Runs `longshore` in the working directory. Returns its standard output, or else its error."""

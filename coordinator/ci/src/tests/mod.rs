@@ -25,7 +25,7 @@ use longshore_driver::queue::{Consumer as _, NextPass};
 use longshore_driver::request::Request;
 use longshore_fake_forge::{Dialect, FakeForge, Hosted, app_key};
 use longshore_protocol::Epoch;
-use longshore_protocol::process::{ordered_id, wall_ms};
+use longshore_protocol::process::{ordered_id, wall_ms, watch};
 use longshore_protocol::secret::SecretValue;
 use longshore_repositories::Repositories;
 use longshore_repositories::forges::{Connection, Delivery, ForgeDeliveries, Hint};
@@ -43,7 +43,7 @@ use longshore_wire::repositories::trigger::Trigger;
 use longshore_wire::repositories::{Access, ForgeKind, Repository};
 use serde_json::json;
 use tempfile::TempDir;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -81,7 +81,7 @@ impl Rig {
         let app = host.create("acme/app");
         let forge = if dialect == Dialect::Gitea { ForgeKind::Gitea } else { ForgeKind::Github };
         let repository = Repository { forge, ..record_of(&app) };
-        let leading = watch::Sender::new(true);
+        let leading = watch::channel(true).0;
         let store = SqliteStore::open(&dir.path().join("state.db")).await.unwrap();
         let epoch = store.take_epoch("test").await.unwrap().unwrap();
         let service = service_in(&dir, Arc::new(store), epoch, leading.subscribe());
