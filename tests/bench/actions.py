@@ -10,7 +10,7 @@ import sys
 import time
 from pathlib import Path
 
-from tests.harness import CACHE, host_image
+from tests.harness import CACHE, host_image, services
 from tests.runners.workflows import HOST, App, Files, RunnerFleet, action, add_address, job, start_gitea, workflow
 
 PACKAGES = CACHE / "bench-packages"
