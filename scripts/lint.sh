@@ -87,7 +87,7 @@ breaches_apply() {
 simulated_sources() {
     local found
     found=$(find worker/{src,engine/src} coordinator/{,core/,driver/,service/,ci/,sandboxes/,e2b/}src coordinator/storage/src/logs \
-        -name '*.rs' ! -name '*tests.rs' -exec awk '
+        -name '*.rs' ! -name '*tests.rs' ! -path '*/tests/*' -exec awk '
             FNR == 1 { live = 1 }
             /#\[cfg\(test\)\]/ { live = 0 }
             live && /tokio::spawn|task::spawn|SystemTime::now|Uuid::new_v4/ { print FILENAME ":" FNR ": " $0 }' {} +)
