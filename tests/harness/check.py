@@ -17,12 +17,14 @@ from pathlib import Path
 from urllib.parse import quote
 
 import requests
-from requests.adapters import HTTPAdapter
+from requests.adapters import HTTPAdapter, Retry
 
 from .wait import TIMEOUT_S, until
 
 # Some tests make thousands of runs, steps or rows. The checker looks at this many of each, so that it stays quick.
 RUNS_MAX, STEPS_MAX, ROWS_MAX = 100, 200, 20
+# After a restart of Postgres, each connection in a coordinator's pool fails one request.
+RETRIES = Retry(total=20, connect=0, read=0, status_forcelist=[500])
 
 
 @dataclass
@@ -87,7 +89,7 @@ class Coordinator:
     def __init__(self, member: Member) -> None:
         self.member, self.http = member, requests.Session()
         self.url = member.address()
-        self.http.mount(self.url, OwnAddress())
+        self.http.mount(self.url, OwnAddress(max_retries=RETRIES))
         if token := member.env.get("LONGSHORE_TOKEN"):
             self.http.headers["Authorization"] = f"Bearer {token}"
 

@@ -6,6 +6,7 @@ from e2b import Sandbox, SandboxException, SandboxQuery
 from tests.harness import BUSYBOX, until
 
 from .fleet import api, inside, out
+from .test_network import HOST, LOOK_UP, allow
 
 # A server that identifies itself in its responses, and prints one line once it is listening.
 SERVER = """python -uc '
@@ -147,18 +148,20 @@ def test_a_server_sees_only_the_host_that_was_asked_for(create):
     assert inside(box, "GET", "/", {"E2b-Sandbox-Port": "8000"}).reason == "['inner:8000']"
 
 
-def test_the_network_is_that_of_steps(create):
-    def refused(box):
-        fetch = "curl --silent --max-time 60 http://{}.test/"
-        return [name for name in "ab" if f"refused {name}.test" in out(box, fetch.format(name))]
-
-    box = create(network={"deny_out": ["0.0.0.0/0"], "allow_out": ["a.test"]})
-    assert refused(box) == ["b"]
-    api("PUT", f"/sandboxes/{box.sandbox_id}/network", json={"denyOut": ["0.0.0.0/0"], "allowOut": ["b.test"]})
-    assert refused(box) == ["a"]
-    assert out(create(allow_internet_access=False), "echo $HTTP_PROXY; ls /sys/class/net") == "lo"
+def test_the_network_is_that_of_steps(new_fleet):
+    fleet = new_fleet().start_worker("w", "--network-allow", "127.0.0.1")
+    box = Sandbox.create(network={"deny_out": ["0.0.0.0/0"], "allow_out": [HOST]})
+    url = fleet.url.replace("127.0.0.1", out(box, LOOK_UP))
+    fetch = f"curl -so /dev/null -w %{{http_code}} {url}/readyz || :"
+    assert out(box, fetch) == "200"
+    assert allow(box, "other.test").ok
+    assert out(box, fetch) == "000"
+    closed = Sandbox.create(allow_internet_access=False)
+    assert out(closed, "echo $HTTP_PROXY; ls /sys/class/net") == "lo"
     with pytest.raises(SandboxException, match="no deny list"):
-        create(network={"deny_out": ["192.0.2.1"]})
+        Sandbox.create(network={"deny_out": ["192.0.2.1"]})
+    box.kill()
+    closed.kill()
 
 
 def test_metrics_have_the_memory_and_its_limit(box):
