@@ -152,7 +152,7 @@ def test_the_network_is_that_of_steps(new_fleet):
     fleet = new_fleet().start_worker("w", "--network-allow", "127.0.0.1")
     box = Sandbox.create(network={"deny_out": ["0.0.0.0/0"], "allow_out": [HOST]})
     url = fleet.url.replace("127.0.0.1", out(box, LOOK_UP))
-    fetch = f"curl -so /dev/null -w %{{http_code}} {url}/readyz || :"
+    fetch = f"curl --noproxy '*' -so /dev/null -w %{{http_code}} {url}/readyz || :"
     assert out(box, fetch) == "200"
     assert allow(box, "other.test").ok
     assert out(box, fetch) == "000"
