@@ -56,6 +56,11 @@ class Handler(SimpleHTTPRequestHandler):
                 other[ready].sendall(data)
 
 
+class WebServer(ThreadingHTTPServer):
+    # With the default of 5, a busy machine drops most of a burst of connections for minutes.
+    request_queue_size = 1024
+
+
 class Names(socketserver.DatagramRequestHandler):
     def handle(self):
         with (FOLDER / "lookups").open("a") as log:
@@ -85,7 +90,7 @@ context.load_cert_chain(FOLDER / "world.pem", FOLDER / "world.key")
 for server in (scripted.Server(scripted.PORT, FOLDER), scripted.Server(scripted.TLS_PORT, FOLDER, context)):
     threading.Thread(target=server.serve_forever, daemon=True).start()
 for port in (80, 443, 3128):
-    server = ThreadingHTTPServer(("0.0.0.0", port), partial(Handler, directory=FOLDER / "files"))
+    server = WebServer(("0.0.0.0", port), partial(Handler, directory=FOLDER / "files"))
     if port == 443:
         server.socket = context.wrap_socket(server.socket, server_side=True)
     threading.Thread(target=server.serve_forever, daemon=True).start()
