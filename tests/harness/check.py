@@ -127,7 +127,8 @@ class Coordinator:
         if total is None:
             return []
         lines = self.get(f"/v1/runs/{run}/results", step=step["step"], format="jsonl").content
-        records = [json.loads(line) for line in lines.splitlines()]
+        # Some tests have numbers with more digits than Python converts.
+        records = [json.loads(line, parse_int=float) for line in lines.splitlines()]
         assert len(records) == len({record["name"] for record in records}) == total, f"results of {step['step']}"
         begun = [record["name"] for record in records if record["attempts"]][:ROWS_MAX]
         return [self.step(run, name) for name in begun]
