@@ -15,7 +15,7 @@ from pathlib import Path
 
 import requests
 
-from tests.harness import AS_ROOT, BINARY, TIMEOUT_S, as_root, services, until
+from tests.harness import AS_ROOT, BINARY, TIMEOUT_S, as_root, check, services, until
 
 from .chart import Rendering, container_of, named, pod_of, selects, texts_of
 
@@ -71,11 +71,16 @@ class Node:
         return names + [f"{pod.name}.{service}.{self.namespace}.svc" for service in governing]
 
     def close(self) -> None:
-        # Stop the workers first, because they report their shutdown to a coordinator.
-        for pod in reversed(self.pods):
-            pod.remove()
-            print(f"--- {pod.name}\n{pod.log()}")
-        as_root("rm", "-rf", "--one-file-system", self.home)
+        running = [pod for pod in self.pods if pod.workload is self.coordinators and pod.is_running()]
+        try:
+            if running:
+                running[0].as_coordinator().check_runs()
+        finally:
+            # Stop the workers first, because they report their shutdown to a coordinator.
+            for pod in reversed(self.pods):
+                pod.remove()
+                print(f"--- {pod.name}\n{pod.log()}")
+            as_root("rm", "-rf", "--one-file-system", self.home)
 
 
 class Pod:
@@ -120,8 +125,22 @@ class Pod:
     def exit_code(self) -> int:
         return self.process.wait(TIMEOUT_S)
 
+    def is_running(self) -> bool:
+        return self.process is not None and self.process.poll() is None
+
+    def as_coordinator(self) -> check.Coordinator:
+        variables = self.environment()
+        if url := variables.get("LONGSHORE_DATABASE"):
+            client = check.psql(url)
+        else:
+            [state] = [it for it in self.mounts() if it["destination"] == "/var/lib/longshore"]
+            client = check.sqlite(f"{state['source']}/coordinator.db")
+        scheme = self.container["readinessProbe"]["httpGet"].get("scheme", "HTTP").lower()
+        address = self.url("http").replace("http", scheme, 1)
+        return check.Coordinator(address, variables["LONGSHORE_TOKEN"], lambda it: as_root(*client, it).splitlines())
+
     def remove(self) -> None:
-        if self.process is None or self.process.poll() is not None:
+        if not self.is_running():
             return
         try:
             self.terminate()

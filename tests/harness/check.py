@@ -17,7 +17,7 @@ from pathlib import Path
 from urllib.parse import quote
 
 import requests
-from requests.adapters import HTTPAdapter, Retry
+from requests.adapters import BaseAdapter, HTTPAdapter, Retry
 
 from .wait import TIMEOUT_S, until
 
@@ -47,6 +47,27 @@ class Member:
         found = re.search(pattern, self.process.log.read_text(errors="replace"), re.MULTILINE)
         return found and found[1]
 
+    def ask_database(self, query: str) -> list[str]:
+        if url := self.setting("--database", "LONGSHORE_DATABASE"):
+            return subprocess.check_output([*psql(url), query], text=True).splitlines()
+        # `longshore up` also shows the runs of `longshore run`, each of which has a database of its own.
+        for file in (self.directory / self.setting("--state", "LONGSHORE_STATE")).glob("**/*.db"):
+            with closing(sqlite3.connect(f"{file.as_uri()}?mode=ro", uri=True)) as database:
+                has_journal = database.execute("SELECT 1 FROM sqlite_master WHERE name = 'journal'").fetchone()
+                if has_journal and (rows := database.execute(query).fetchall()):
+                    return [value for (value,) in rows]
+        return []
+
+
+def psql(url: str) -> list[str]:
+    """A command that takes a query as its last argument, and prints a line for each row."""
+    return ["psql", url, "--tuples-only", "--no-align", "--command"]
+
+
+def sqlite(file: Path | str) -> list[str]:
+    """The same as `psql`, for a database that this process cannot open."""
+    return ["sqlite3", "-readonly", "-cmd", ".timeout 60000", str(file)]
+
 
 def check_and_stop(members: list[Member], stop: Callable[[], None]) -> None:
     """Checks the runs of the coordinator that still runs, calls `stop`, and checks what the workers have left."""
@@ -57,10 +78,11 @@ def check_and_stop(members: list[Member], stop: Callable[[], None]) -> None:
     try:
         if not coordinators:
             return
-        coordinator = Coordinator(coordinators[-1])
+        last = coordinators[-1]
+        coordinator = Coordinator(last.address(), last.env.get("LONGSHORE_TOKEN"), last.ask_database)
         is_idle = coordinator.check_runs()
-        if coordinator.member.args[0] == "up":
-            workers |= {it["worker"]: coordinator.member for it in coordinator.get("/v1/workers").json()["workers"]}
+        if last.args[0] == "up":
+            workers |= {it["worker"]: last for it in coordinator.get("/v1/workers").json()["workers"]}
     finally:
         stop()
     for worker, member in workers.items():
@@ -86,11 +108,14 @@ class OwnAddress(HTTPAdapter):
 
 
 class Coordinator:
-    def __init__(self, member: Member) -> None:
-        self.member, self.http = member, requests.Session()
-        self.url = member.address()
-        self.http.mount(self.url, OwnAddress(max_retries=RETRIES))
-        if token := member.env.get("LONGSHORE_TOKEN"):
+    """A coordinator, wherever it runs. `ask_database` answers a query for one column."""
+
+    def __init__(
+        self, url: str, token: str | None, ask_database: Callable[[str], list[str]], route: BaseAdapter | None = None
+    ) -> None:
+        self.url, self.ask_database, self.http = url, ask_database, requests.Session()
+        self.http.mount(url, route or OwnAddress(max_retries=RETRIES))
+        if token:
             self.http.headers["Authorization"] = f"Bearer {token}"
 
     def get(self, path: str, **query: object) -> requests.Response:
@@ -150,17 +175,8 @@ class Coordinator:
 
     def journal(self, run: str) -> list[dict]:
         """A run's journal entries, read directly from the database."""
-        query = f"SELECT entry FROM journal WHERE run = '{run}' ORDER BY seq"
-        if url := self.member.setting("--database", "LONGSHORE_DATABASE"):
-            entries = subprocess.check_output(["psql", url, "--tuples-only", "--no-align", "--command", query])
-            return [json.loads(line) for line in entries.splitlines()]
-        # `longshore up` also shows the runs of `longshore run`, each of which has a database of its own.
-        for file in (self.member.directory / self.member.setting("--state", "LONGSHORE_STATE")).glob("**/*.db"):
-            with closing(sqlite3.connect(f"{file.as_uri()}?mode=ro", uri=True)) as database:
-                has_journal = database.execute("SELECT 1 FROM sqlite_master WHERE name = 'journal'").fetchone()
-                if has_journal and (entries := database.execute(query).fetchall()):
-                    return [json.loads(entry) for (entry,) in entries]
-        return []
+        entries = self.ask_database(f"SELECT entry FROM journal WHERE run = '{run}' ORDER BY seq")
+        return [json.loads(entry) for entry in entries]
 
 
 def check_settled_once(view: dict, journal: list[dict]) -> None:
