@@ -27,16 +27,16 @@ steps:
     matrix:
       suite:
         test: {make: test}
-        web-short: {make: test-web TIER=short}
-        hosts-short: {make: test-hosts TIER=short}
-        runners-short: {make: test-runners TIER=short}
-        fleet-short: {make: test-fleet TIER=short}
-        scores-short: {make: test-scores TIER=short}
-        docker-short: {make: test-docker TIER=short}
-        forge-short: {make: test-forge TIER=short}
-        security-short: {make: test-security TIER=short}
-        init-short: {make: test-init TIER=short}
         dashboards: {make: test-dashboards}
+        forge-short: {make: test-forge TIER=short}
+        fleet-short: {make: test-fleet TIER=short}
+        web-short: {make: test-web TIER=short}
+        security-short: {make: test-security TIER=short}
+        runners-short: {make: test-runners TIER=short}
+        docker-short: {make: test-docker TIER=short}
+        init-short: {make: test-init TIER=short}
+        scores-short: {make: test-scores TIER=short}
+        hosts-short: {make: test-hosts TIER=short}
     image: docker:cli
     services:
       - name: docker

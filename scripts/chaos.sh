@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Causes faults on a real fleet and checks that nothing is lost. Starts RabbitMQ, Postgres and two Docker Engines for
-# this run. Prints a table of what each fault cost. Once every row has passed, writes docs/internals/chaos.md.
+# this run. Prints a table of what each fault cost. With RENEW=1, which is for an idle machine, keeps the figures, and
+# writes docs/internals/chaos.md once every row has passed.
 #
 #   chaos.sh [ROW,...]
 #   chaos.sh --list
@@ -74,4 +75,4 @@ binary=$(test_binary)
 suite=$(build)
 # The rest needs root: it creates namespaces and mounts small disks.
 as_root env "PATH=$PATH" "CARGO_TARGET_DIR=$target" "XDG_CACHE_HOME=${cache%/*}" "LONGSHORE_TEST_BINARY=$binary" \
-    "LONGSHORE_CHAOS_ROWS=${1:-all}" unshare --net "$root/scripts/chaos.sh" --inside "$suite"
+    "LONGSHORE_CHAOS_ROWS=${1:-all}" "RENEW=${RENEW:-}" unshare --net "$root/scripts/chaos.sh" --inside "$suite"

@@ -2,7 +2,7 @@
 # Runs the suites of a tier, and prints a table of their results and minutes. One that fails does not stop the others.
 #
 #   suites.sh short            what CI runs: lint, `make test`, and short forms of the longer suites
-#   suites.sh all              every suite in full, one after the other
+#   suites.sh all              every suite in full
 #   suites.sh all SUITE,...    only these. The table includes earlier results for the same sources, also from CI
 #   suites.sh all rest         those that have not passed with these sources yet
 set -euo pipefail
@@ -10,56 +10,60 @@ set -euo pipefail
 . "$(dirname "$0")/lib/common.sh"
 cd "$root"
 
-# Each line has a lane, a suite's name, and the suite's arguments for make. Lane "-" runs first. The other lanes then
-# run concurrently, because their suites mostly wait. A suite's name means the same in the `short` and `all` tiers.
+# Each line has a stage, a suite's name, and the suite's arguments for make. The stages `first` and `last` run one suite
+# at a time. The suites of `shared` run beside each other, because each leaves a processor idle much of the time. They
+# start in this order, the longest first. A suite's name means the same in the `short` and `all` tiers.
 short() {
     cat <<'END'
-- lint             lint
-- test             test
-1 web-short        test-web TIER=short
-1 hosts-short      test-hosts TIER=short
-1 runners-short    test-runners TIER=short
-2 fleet-short      test-fleet TIER=short
-2 scores-short     test-scores TIER=short
-2 docker-short     test-docker TIER=short
-3 forge-short      test-forge TIER=short
-3 security-short   test-security TIER=short
-3 init-short       test-init TIER=short
-4 dashboards       test-dashboards
+first  lint           lint
+first  test           test
+shared dashboards     test-dashboards
+shared forge-short    test-forge TIER=short
+shared fleet-short    test-fleet TIER=short
+shared web-short      test-web TIER=short
+shared security-short test-security TIER=short
+shared runners-short  test-runners TIER=short
+shared docker-short   test-docker TIER=short
+shared init-short     test-init TIER=short
+shared scores-short   test-scores TIER=short
+shared hosts-short    test-hosts TIER=short
 END
 }
 
 all() {
     cat <<'END'
-- lint        lint
-- test        test
-- long        test-long
-- charts      test-charts
-- web         test-web
-- security    test-security
-- init        test-init
-- forge       test-forge
-- runners     test-runners
-- scores      test-scores
-- hosts       test-hosts
-- docker      test-docker
-- dockerfiles test-dockerfiles
-- sandboxes   test-sandboxes
-- oldest-sdk  test-oldest-sdk
-- interpreter test-interpreter
-- harnesses   test-harnesses
-- dashboards  test-dashboards
-- released    test-released
-- cluster     test-cluster
-- chaos       test-chaos
-- fleet       test-fleet
-- platforms   test-platforms
-- kernel      test-kernel
-- compose     test-compose
-- packages    test-packages
-- sim         test-sim
+first  lint        lint
+first  test        test
+shared hosts       test-hosts
+shared forge       test-forge
+shared chaos       test-chaos
+shared init        test-init
+shared long        test-long
+shared platforms   test-platforms
+shared sim         test-sim
+shared docker      test-docker
+shared runners     test-runners
+shared harnesses   test-harnesses
+shared fleet       test-fleet
+shared security    test-security
+shared sandboxes   test-sandboxes
+shared web         test-web
+shared scores      test-scores
+shared released    test-released
+shared compose     test-compose
+shared dashboards  test-dashboards
+shared charts      test-charts
+shared packages    test-packages
+shared oldest-sdk  test-oldest-sdk
+shared interpreter test-interpreter
+shared cluster     test-cluster
+shared dockerfiles test-dockerfiles
+last   kernel      test-kernel
 END
 }
+
+# How many suites of `shared` run at a time.
+lanes=4
 
 # Prints an id for the current sources: the commit's files plus uncommitted changes. Leaves out the documentation pages
 # that test runs write. Outside a Git repository, each call prints a new id.
@@ -89,12 +93,13 @@ is_selected() {
     esac
 }
 
-# run_lane LANE: runs the suites of one lane, one after the other.
-run_lane() {
-    local lane suite arguments
-    while read -r lane suite arguments; do
+# run_stage STAGE: runs those suites of a stage that no other lane has taken, one after the other.
+run_stage() {
+    local stage suite arguments
+    while read -r stage suite arguments; do
+        if [ "$stage" != "$1" ] || ! is_selected "$suite" || ! mkdir "$taken/$suite" 2>/dev/null; then continue; fi
         # shellcheck disable=SC2086  # a list of arguments
-        if [ "$lane" = "$1" ] && is_selected "$suite"; then run "$suite" $arguments; fi
+        run "$suite" $arguments
     done < <("$tier")
 }
 
@@ -118,8 +123,22 @@ interrupt() {
 # Installs what later suites need, which is mostly downloading. If an installation fails, its suite tries again and
 # reports the error.
 install_ahead() {
-    local profile
-    for profile in test charts sandboxes web forge fleet scores hosts docker runners dashboards; do scripts/setup.sh "$profile"; done
+    local profile profiles=(test charts sandboxes web forge fleet scores hosts docker runners dashboards security)
+    if [ "$tier" = all ]; then
+        profiles+=(init-packages platforms docker-clients github-runner harnesses human-eval data-libraries tls-clients
+            compose packages oldest-sdk interpreter cluster kernel)
+    fi
+    for profile in "${profiles[@]}"; do scripts/setup.sh "$profile" || true; done
+}
+
+# Compiles what would otherwise take the processors from running suites. If a build fails, its suite tries again and
+# reports the error.
+compile_ahead() {
+    local began=$SECONDS
+    scripts/build-releases.sh || true
+    scripts/install-commit.sh HEAD >/dev/null || true
+    scripts/test-sim.sh build || true
+    compiled=$((SECONDS - began))
 }
 
 # Repeats the failures at the end, because some CI systems keep only the end of a long log.
@@ -141,30 +160,35 @@ table() {
         else printf '%-16s %-8s %5d.%d\n' "$suite" "$result" $((seconds / 60)) $((seconds % 60 / 6))
         fi
     done
+    [ -z "$compiled" ] || echo "the builds of earlier releases, of dist and of sim took $(((compiled + 30) / 60)) minutes"
     echo "this call took $(((SECONDS + 30) / 60)) minutes; the logs are in $results"
 }
 
 [[ $* =~ ^(short|all( [a-z,-]+)?)$ ]] || usage
-tier=$1 part=${2:-}
+tier=$1 part=${2:-} compiled=''
 suites=$("$tier" | awk '{ print $2 }' | xargs)
 for suite in ${part//,/ }; do
     [[ $part == rest || " $suites " == *" $suite "* ]] || die "there is no suite $suite; there are: $suites"
 done
 results=$target/suites/$(sources)
 mkdir -p "$results"
+taken=$(mktemp -d "$results/taken.XXXX")
 [ "$part" ] || for suite in $suites; do rm -f "$results/$suite"; done
 
 trap interrupt INT TERM HUP
-if [ "$tier" = short ]; then
+if [ -z "$part" ]; then
     # Install the linters first, because the lint suite is waiting for them.
     scripts/setup.sh lint || true
     # In the background, sudo cannot ask for a password.
     if [ "$(id -u)" = 0 ]; then beside install install_ahead; else install_ahead || true; fi
 fi
-run_lane -
+run_stage first
+if [ "$tier" = all ] && [ -z "$part" ]; then compile_ahead; fi
 wait
-for lane in $("$tier" | awk '$1 != "-" { print $1 }' | sort -u); do beside "lane-$lane" run_lane "$lane"; done
+for lane in $(seq "$lanes"); do beside "lane-$lane" run_stage shared; done
 wait
+run_stage last
+rm -r "$taken"
 failures
 report=$(table)
 echo "$report"

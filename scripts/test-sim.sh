@@ -3,6 +3,7 @@
 #
 #   test-sim.sh SEED      only that schedule, with every event; the variable SEED does the same
 #   test-sim.sh histories only the 10,000 histories of a repository
+#   test-sim.sh build     only compiles
 #   test-sim.sh short     1,500 schedules, with the unoptimised build of `make test`
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
@@ -36,7 +37,10 @@ done
 done
 
 (cd "$tree" && CARGO_TARGET_DIR=$target cargo build --quiet --profile sim --locked -p longshore-sim)
+[ "${1:-}" != build ] || exit 0
 sim="$target/sim/longshore-sim"
+# The simulator is CPU-bound, so it gives way to the suites that run beside it.
+renice -n 5 -p $$ >/dev/null
 
 # The first seed must match FIRST_HISTORY in tests/sim/src/plan/history.rs.
 histories=(schedules 1000000000 10000)

@@ -75,14 +75,14 @@ fn select(selected: &str, words: &[String], exact: bool) -> Result<Vec<&'static 
     Ok(ROWS.iter().filter(named).filter(matches).collect())
 }
 
-/// Runs the tests. `keep` means that they have the services to themselves, and that their results go into the report.
-fn run(rows: &[&'static Row], keep: bool) -> ExitCode {
+/// Runs the tests. With `RENEW` set, their results go into the report.
+fn run(rows: &[&'static Row], has_own_services: bool) -> ExitCode {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let began = Instant::now();
     let mut entries = Vec::new();
     for (number, row) in (1..).zip(rows) {
         eprintln!("[{number}/{}] {}: {}", rows.len(), row.name, row.fault);
-        let testbed = if keep { Testbed::find() } else { Testbed::beside_other_tests() };
+        let testbed = if has_own_services { Testbed::find() } else { Testbed::beside_other_tests() };
         // Run each test in its own task, so that a panic fails only that test.
         let result = runtime.block_on(async { tokio::spawn((row.run)(testbed)).await });
         let entry = Entry::new(row, result);
@@ -94,7 +94,7 @@ fn run(rows: &[&'static Row], keep: bool) -> ExitCode {
     }
     println!("\n{}", table::table(&entries));
     let failed = entries.iter().filter(|entry| entry.failure.is_some()).count();
-    if keep {
+    if has_own_services && std::env::var_os("RENEW").is_some_and(|it| !it.is_empty()) {
         let mut report = Report::read();
         report.add(&entries);
         if let Some(complete) = report.complete() {
