@@ -10,10 +10,11 @@ set -euo pipefail
 # shellcheck source=scripts/lib/apt.sh
 . "$(dirname "$0")/lib/apt.sh"
 
-packages=(docker.io docker-cli docker-registry rabbitmq-server iptables iproute2 procps busybox-static xz-utils bzip2)
-# The registry package is left out, because systemd would start it. The checks of test-kernel.sh need jq.
+packages=(docker.io docker-cli docker-registry rabbitmq-server iptables iproute2 procps busybox-static xz-utils bzip2
+    sqlite3)
+# The registry package is left out, because systemd would start it.
 bootable_packages=(linux-image-amd64 initramfs-tools systemd-sysv udev dbus kmod apparmor
-    docker.io docker-cli rabbitmq-server iptables iproute2 procps busybox-static jq)
+    docker.io docker-cli rabbitmq-server iptables iproute2 procps busybox-static sqlite3)
 
 # Packages are not installed with debootstrap's --include, because it does not resolve alternative dependencies.
 install_debian() {

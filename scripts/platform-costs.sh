@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# test-platforms.sh runs this in the newer Debian. It times the image store operations between which a worker chooses
+# measure-platforms.sh runs this in the newer Debian. It times the image store operations between which a worker chooses
 # (docs/internals/decisions/snapshots.md), and prints the median of five runs.
 #
 #   platform-costs.sh DIR NAME     with DOCKER_STORE

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# For test-platforms.sh, in the newer Debian: how much CPU time an Engine and its worker use while they are idle
+# For measure-platforms.sh, in the newer Debian: how much CPU time an Engine and its worker use while they are idle
 # with 90 snapshots. Fails above 1 % of a core.
 #
 #   platform-idle.sh DIR NAME     with DOCKER_STORE and LONGSHORE_TEST_BINARY

@@ -44,7 +44,11 @@
 #                    what demo needs, postgres, prometheus, the Python packages of that suite, and helm and moto for charts
 #   setup.sh cluster helm, the Python packages of tests/charts, openssl, etcd, kubectl, and Kubernetes' control plane
 #   setup.sh compose what demo needs, an image registry, postgres, prometheus, and Docker's plugins compose and buildx
-#   setup.sh kernel  what demo needs, qemu, and mke2fs
+#   setup.sh kernel  what demo needs, qemu, mke2fs, and the virtual machine's disk
+#   setup.sh platforms
+#                    what demo needs, and Debian trixie and sid with their Docker and RabbitMQ
+#   setup.sh released
+#                    the programs of earlier releases, which it builds
 #   setup.sh package cargo-deb
 #   setup.sh packages
 #                    cargo-deb, what demo needs, and systemd-analyze
@@ -107,6 +111,7 @@ END
     if [[ $1 =~ ^(test|bench|web|security|forge|hosts|docker|charts)$ ]]; then echo 'have openssl        | openssl'; fi
     if [[ $1 =~ ^(test|chaos|bench|web|security|sandboxes|forge|scores|hosts)$ ]]; then echo 'have git            | git'; fi
     if [[ $1 =~ ^(charts|dashboards|compose)$ ]]; then echo 'have prometheus     | prometheus'; fi
+    if [ "$1" = charts ]; then echo 'have sqlite3        | sqlite3'; fi
     if [ "$1" = forge ]; then echo 'have git-lfs        | git-lfs'; fi
     if [[ $1 =~ ^(security|forge|compose)$ ]]; then echo 'have ssh            | openssh-client'; fi
     if [ "$1" = hosts ]; then printf '%s\n' 'have faketime | faketime' 'have node | nodejs'; fi
@@ -476,6 +481,12 @@ install_python_packages() (
     "${python:-python3}" -B "$root/tests/harness/environments.py" "$1"
 )
 
+# What the demo would download, for a guest that has no network.
+download_demo() {
+    "$root/scripts/base-image.sh" debian-cc-files
+    debian_source zlib >/dev/null
+}
+
 # Keeps only the tests of that source package. Later versions of Docker's SDK leave them out.
 download_sdk_tests() {
     local name=docker-$docker_sdk_tests_version dir=$cache/docker-sdk
@@ -546,7 +557,7 @@ take_turn "setup-${1:-}"
 # A daemon that a package starts may have inherited the lock.
 trap end_turn EXIT
 case ${1:-} in
-    demo | test | bench | chaos | fleet | web | security | sandboxes | forge | scores | hosts | docker | charts | dashboards | compose | packages | kernel)
+    demo | test | bench | chaos | fleet | web | security | sandboxes | forge | scores | hosts | docker | charts | dashboards | compose | packages | kernel | platforms)
         # shellcheck disable=SC2046  # a list of package names
         install_packages $(needs "$1" | missing_packages)
         if [ "$1" = test ]; then install_nextest; install_human_eval; fi
@@ -556,7 +567,8 @@ case ${1:-} in
         if [ "$1" = bench ]; then download_bench_packages; fi
         if [[ $1 =~ ^(bench|docker)$ ]]; then "$root/scripts/newer-dockerd.sh" >/dev/null; fi
         if [ "$1" = web ]; then install_nextest; download_surefire; fi
-        if [[ $1 =~ ^(security|forge|scores|hosts|docker|charts|dashboards)$ ]]; then install_python_packages "$1"; fi
+        if [[ $1 =~ ^(security|forge|scores|docker|charts|dashboards)$ ]]; then install_python_packages "$1"; fi
+        if [[ $1 =~ ^(hosts|compose|packages|kernel|platforms)$ ]]; then install_python_packages harness; fi
         if [[ $1 =~ ^(bench|forge)$ ]]; then install_gitea; fi
         if [ "$1" = forge ]; then download_github; fi
         if [[ $1 =~ ^(web|forge)$ ]]; then install_axe; fi
@@ -564,6 +576,9 @@ case ${1:-} in
         if [ "$1" = sandboxes ]; then install_python_packages sandboxes; fi
         if [ "$1" = compose ]; then install_docker_plugins; fi
         if [ "$1" = packages ]; then install_cargo_deb; fi
+        if [[ $1 =~ ^(packages|platforms)$ ]]; then download_demo; "$root/scripts/debian-root.sh" trixie true; fi
+        if [[ $1 =~ ^(compose|platforms)$ ]]; then "$root/scripts/debian-root.sh" sid true; fi
+        if [ "$1" = kernel ]; then "$root/scripts/guest-disk.sh"; fi
         ;;
     harnesses)
         install_harbor
@@ -622,6 +637,7 @@ case ${1:-} in
         download_init_packages
         "$cache/security/bin/python" -B "$root/tests/init/download.py" "$cache/init-projects" "$(debian_mirror)"
         ;;
+    released) "$root/scripts/build-releases.sh" ;;
     human-eval) install_human_eval all ;;
     data-libraries) install_python_packages scores-libraries ;;
     package) install_cargo_deb ;;

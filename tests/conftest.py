@@ -4,7 +4,7 @@ import signal
 
 import pytest
 
-pytest.register_assert_rewrite("tests.harness", "tests.charts.node")
+pytest.register_assert_rewrite("tests.harness", "tests.charts.node", "tests.kernel.machine", "tests.kernel.pipelines")
 
 from tests.harness import SEED, Longshore, services  # noqa: E402
 

@@ -53,8 +53,16 @@ end_turn() { flock --unlock 7; exec 7<&-; }
 
 # binary_of PROFILE: prints the path of LONGSHORE_TEST_BINARY, or else builds the program.
 binary_of() {
+    if [ "$1" = dist ] && [ -z "${LONGSHORE_TEST_BINARY:-}" ] && installed_binary; then return; fi
     [ "${LONGSHORE_TEST_BINARY:-}" ] || (cd "$root" && cargo build --profile "$1" --locked >&2) || return
     echo "${LONGSHORE_TEST_BINARY:-$target/${1/#dev/debug}/longshore}"
+}
+
+# Prints the path of the optimised program that install-commit.sh has built from exactly these sources, or fails.
+installed_binary() {
+    local commit
+    commit=$(git -C "$root" rev-parse HEAD 2>/dev/null) && [ -z "$(git -C "$root" status --porcelain)" ] &&
+        ls "$target/installed/$commit/bin/longshore" 2>/dev/null
 }
 
 # The program that the demo and most tests share.

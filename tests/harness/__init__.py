@@ -4,8 +4,9 @@
 2. `user` has `Longshore`: the program under test, alone and as a fleet.
 3. `check` is the checker that every fleet ends with.
 
-Beside them, `engines` asks Docker and makes images, `wait` waits, `browser` drives Chromium, `environments` has the
-Python environments of outside clients, and `careless` and `careless_agents` generate damage.
+Beside them, `engines` asks Docker and makes images, `wait` waits, `browser` drives Chromium, `guests` runs commands in
+another Debian or a virtual machine, `pages` reads the documentation's commands, `environments` has the Python
+environments of outside clients, and `careless` and `careless_agents` generate damage.
 """
 
 import os

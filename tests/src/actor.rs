@@ -102,7 +102,7 @@ fn compile(source: &Path, output: &Path) {
 
 #[cfg(test)]
 mod tests {
-    /// `scripts/test-platforms.sh` runs this test first to build the actor, because the Debian systems that it tests on
+    /// `tests/platforms` runs this test first to build the actor, because the Debian systems that it tests on
     /// have no compiler.
     #[test]
     fn the_actor_is_built() {

@@ -1,22 +1,18 @@
-"""`make test-released` runs this with RELEASED_BINARY: snapshots move between that worker and today's."""
-
-import os
+"""Snapshots move between a release's worker and today's."""
 
 import pytest
 
 from tests.harness import ADMIN, BINARY
-
-from .disks import own_host
-from .test_exchanges import CHECK, STORES, pipeline
-
-pytestmark = pytest.mark.released
+from tests.hosts.disks import own_host
+from tests.hosts.test_exchanges import CHECK, STORES, pipeline
 
 
+@pytest.mark.releases(first="0.2.0")
 @pytest.mark.parametrize("store", STORES)
-def test_snapshots_move_in_both_directions(user, store):
+def test_snapshots_move_in_both_directions(user, old, store):
     with own_host(user, store) as host:
         host.start_worker()
-        user.binary = os.environ["RELEASED_BINARY"]
+        user.binary = old
         user.worker(ADMIN, "--pool", "released")
         user.binary = BINARY
         parent, _ = pipeline()

@@ -1,22 +1,19 @@
-"""The current program must continue to serve a repository that an earlier release has served. `make test-released` runs
-this file."""
-
-import os
+"""Today's program continues to serve a repository that a release has served."""
 
 import pytest
 
+from tests.forge.fleet import Fleet, pipeline
+from tests.forge.gitea import Gitea, Repository
 from tests.harness import BINARY, until
 
-from .fleet import Fleet, pipeline
-from .gitea import Repository
 
-pytestmark = pytest.mark.released
-
-
-def test_a_repository_keeps_its_runs_secrets_and_red_commits(gitea, tmp_path, request):
+@pytest.mark.releases(first="0.3.0")
+def test_a_repository_keeps_its_runs_secrets_and_red_commits(old, tmp_path, request):
+    gitea = Gitea()
+    request.addfinalizer(gitea.remove)
     fleet = Fleet(tmp_path)
     request.addfinalizer(fleet.stop)
-    fleet.binary = os.environ["RELEASED_BINARY"]
+    fleet.binary = old
     fleet.serve()
     app = Repository(gitea, tmp_path, gitea.user("owner"), private=True)
     app.push({"README": ""})

@@ -1,0 +1,29 @@
+#!/usr/bin/env bash
+# Builds the program of each earlier release from its commit, as target/released/RELEASE, unless it is built already.
+# RELEASES=0.3.0,0.4.0 selects some.
+#
+#   build-releases.sh
+set -euo pipefail
+# shellcheck source=scripts/lib/common.sh
+. "$(dirname "$0")/lib/common.sh"
+cd "$root"
+
+dir=$target/released
+
+# build RELEASE COMMIT: all releases share a target directory, for the dependencies that they have in common.
+build() {
+    git cat-file -e "$2^{commit}" 2>/dev/null || die "needs commit $2: fetch the whole history first"
+    say "building $1 ($2)"
+    rm -rf "$dir/source"
+    mkdir -p "$dir/source"
+    # Give the files new timestamps, or cargo would reuse the crates that it compiled for another release.
+    git archive "$2" | tar --extract --touch --directory "$dir/source"
+    env -C "$dir/source" "CARGO_TARGET_DIR=$dir" CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false \
+        cargo build --quiet --locked --package longshore </dev/null
+    cp "$dir/debug/longshore" "$dir/$1"
+}
+
+[ $# = 0 ] || usage
+while read -r release commit; do
+    if [[ ,${RELEASES:-$release}, == *,$release,* && ! -x $dir/$release ]]; then build "$release" "$commit"; fi
+done <tests/released/commits

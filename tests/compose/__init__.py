@@ -1,0 +1,1 @@
+"""The fleet of compose.yaml, with the real Compose."""

@@ -1,0 +1,1 @@
+"""Longshore on a stock kernel, with systemd and AppArmor."""

@@ -1,0 +1,1 @@
+"""Installing with cargo, from the archive and from the Debian package."""

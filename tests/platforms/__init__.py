@@ -1,0 +1,1 @@
+"""Newer versions of Docker and RabbitMQ than this machine has."""

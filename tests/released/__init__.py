@@ -1,0 +1,1 @@
+"""The programs of earlier releases, beside today's."""
