@@ -37,9 +37,9 @@ def prefix_of(worker, host):
 def test_a_reported_snapshot_survives(user, store, worker):
     with own_host(user, store) as host:
         host.start_worker(prefix=prefix_of(worker, host))
-        wait = "if [ $LONGSHORE_ATTEMPT = 1 ]; then echo waiting; mkfifo /never; cat /never; fi; "
+        wait = "if [ $LONGSHORE_ATTEMPT = 1 ]; then echo waiting >&2; mkfifo /never; cat /never; fi; "
         user.ok("submit", user.file(PARENT, CHILD | {"run": wait + CHILD["run"]}))
-        until("the child runs", lambda: user.call("why", "last", "s")[1].startswith("s  running"))
+        until("the child runs", lambda: "waiting" in user.call("logs", "last", "s")[1])
         host.cut_power()
 
         [snapshot] = host.images("longshore/cache")
@@ -47,7 +47,10 @@ def test_a_reported_snapshot_survives(user, store, worker):
         host.start_worker(prefix=prefix_of(worker, host))
         user.ok("watch", "last")
         assert len(steps(user)["parent"]["attempts"]) == 1
-        assert len(steps(user)["s"]["attempts"]) == 2
+        lost, _ = steps(user)["s"]["attempts"]
+        assert "its host was restarted" in lost["outcome"]["reason"]
+        log = user.api("GET", f"/v1/runs/{user.ended('', ADMIN).id}/logs?step=s&attempt=1", ADMIN).text
+        assert log == "waiting\n"
 
 
 def test_the_step_of_a_parked_container_runs_again(user):

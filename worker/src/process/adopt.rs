@@ -121,7 +121,7 @@ async fn state_after_reboot<E: Engine>(
             // Record the attempt as started, so that it is not run again if the worker restarts once more. The next
             // process would not know about the reboot.
             context.attempts.running(&record.record().claim, record.image).await;
-            ("lost", FoundState::Lost("its host was restarted".into()))
+            ("lost", FoundState::HostRestarted)
         }
     }
 }

@@ -108,6 +108,8 @@ pub(crate) enum FoundState {
     Result(CommandResult),
     /// The attempt's container did not survive the restart, or cannot be used.
     Lost(InfraReason),
+    /// The host was restarted while the attempt ran. Its spool may lack output that the coordinator has stored.
+    HostRestarted,
 }
 
 /// How an attempt ended, and what to do with its files.

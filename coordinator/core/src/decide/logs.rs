@@ -57,7 +57,9 @@ impl Core {
         if stored.stdout < output.stdout || stored.stderr < output.stderr {
             return;
         }
-        self.close_log(key, LogGap::None, now, out);
+        // More is stored than the worker knows of, if a power cut has taken the end of its spool.
+        let gap = if stored == *output { LogGap::None } else { LogGap::EndUnknown };
+        self.close_log(key, gap, now, out);
         if self.state.workers[&owner].alive {
             self.tell(&owner, Control::Settled { claim: self.state.attempt_id(key) }, out);
         }

@@ -11,7 +11,7 @@ use super::{
     AttemptView, RebuildView, RowsView, RunSummary, RunView, RunningStep, SnapshotView, StepPhase, StepView, WorkerView,
 };
 use crate::decide::Core;
-use crate::journal::End;
+use crate::journal::{End, LogGap};
 use crate::state::{AttemptState, Run, Stage, Step};
 
 impl Core {
@@ -222,7 +222,7 @@ fn attempt_view(number: u32, attempt: &AttemptState) -> AttemptView {
         ended_at_ms: attempt.ended_at,
         outcome: attempt.outcome(),
         snapshot: result.and_then(|result| result.snapshot.clone()),
-        output: result.map(|result| result.output),
+        output: result.filter(|_| attempt.log != Some(LogGap::EndUnknown)).map(|result| result.output),
         parked: result.is_some_and(|result| result.parked),
         phases: result.map(|result| result.phases),
         usage: result.and_then(|result| result.usage),

@@ -105,6 +105,15 @@ fn p14_the_log_of_a_lost_worker_is_closed_with_its_gap() {
 }
 
 #[test]
+fn p14_the_end_of_a_log_is_unknown_if_its_worker_reports_less_than_is_stored() {
+    let (mut core, run, s) = with_incomplete_log();
+    let closed = core.input(&Input::Stored { claim: s.clone(), offsets: stdout(11) });
+    assert_eq!(gap(&closed.entries), Some(LogGap::EndUnknown));
+    assert_eq!(closed.commands(), [to("a", Control::Settled { claim: s })]);
+    assert_eq!(core.run_view(run).unwrap().steps[0].attempts[0].output, None);
+}
+
+#[test]
 fn p14_a_log_is_closed_with_its_gap_if_the_worker_no_longer_has_the_spool() {
     let (mut core, ..) = with_incomplete_log();
     assert_eq!(gap(&core.heartbeat("a", Vec::new()).entries), Some(LogGap::Bytes { missing: stdout(10) }));
