@@ -6,11 +6,9 @@ from pathlib import Path
 import pytest
 
 from tests.harness import ADMIN, BUSYBOX, TIMEOUT_S, docker, host_image, services, until
-from tests.harness.environments import environment
+from tests.harness.environments import python_of
 
 from .test_like_an_engine import compare_scripts
-
-PYTHON = environment("docker-sdk") / "bin/python"
 
 
 @pytest.mark.parametrize("name", ["terminal_bench", "debug_gym", "swe_smith", "llm_sandbox", "openhands"])
@@ -18,7 +16,7 @@ def test_a_client_sees_the_same(fleet, name, tmp_path_factory):
     image = host_image("python") if name == "llm_sandbox" else BUSYBOX
 
     def seen_on(host):
-        command = [PYTHON, Path(__file__).with_name("clients.py"), name, image]
+        command = [python_of("docker-sdk"), Path(__file__).with_name("clients.py"), name, image]
         how = {"cwd": tmp_path_factory.mktemp(name), "env": fleet.env | {"DOCKER_HOST": host}, "timeout": TIMEOUT_S}
         return subprocess.check_output(command, text=True, **how)
 

@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from tests.harness import ADMIN, docker, host_image, services, until
-from tests.harness.environments import environment
+from tests.harness.environments import environment, python_of
 
+AGENTS = Path(__file__).with_name("agents.py")
 COUNT = 32
-CLIENTS = environment("docker-harnesses")
 IMAGE = "longshore-test/task:latest"
 QUIET = {"HF_HUB_OFFLINE": "1", "HF_HUB_DISABLE_TELEMETRY": "1", "LITELLM_LOCAL_MODEL_COST_MAP": "True"}
 
@@ -32,7 +32,7 @@ python3 -c 'print("PASSED" if open("value").read() == "right\\n" else "FAILED", 
 @pytest.fixture(scope="module")
 def task_image(tmp_path_factory):
     source = docker("create", "--user", "root", host_image("sandbox"), "sh", "-ec", PREPARE)
-    docker("cp", *CLIENTS.with_name("docker-rex").glob("lib/*/site-packages"), f"{source}:/rex")
+    docker("cp", *environment("docker-rex").glob("lib/*/site-packages"), f"{source}:/rex")
     for library in ("libgcc_s.so.1", "librt.so.1", "libpthread.so.0", "libdl.so.2"):  # pydantic's wheel links them
         docker("cp", "--follow-link", next(Path("/usr/lib").glob(f"*-linux-gnu/{library}")), f"{source}:/usr/lib/")
     docker("start", "--attach", source)
@@ -73,7 +73,7 @@ def test_swebench_resolves_the_same_instances(fleet, on_both):
 
     def run(prefix, fault, how):
         name = "fleet" if prefix else "engine"
-        command = [*prefix, CLIENTS / "bin/python", "-m", "swebench.harness.run_evaluation", "--run_id", name]
+        command = [*prefix, python_of("docker-harnesses"), "-m", "swebench.harness.run_evaluation", "--run_id", name]
         command += ["--dataset_name", "tasks.json", "--predictions_path", "answers.json", "--max_workers", str(COUNT)]
         with subprocess.Popen(command, **how) as process:
             until(
@@ -91,7 +91,7 @@ def test_swebench_resolves_the_same_instances(fleet, on_both):
 @pytest.mark.parametrize("agent", ["mini", "rex"])
 def test_an_agent_sees_the_same(on_both, agent):
     def run(prefix, fault, how):
-        command = [*prefix, CLIENTS / "bin/python", Path(__file__).with_name("agents.py"), agent, IMAGE, str(COUNT)]
+        command = [*prefix, python_of("docker-harnesses"), AGENTS, agent, IMAGE, str(COUNT)]
         with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, **how) as process:
             assert "halfway\n" in process.stdout
             fault()

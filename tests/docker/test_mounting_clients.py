@@ -12,11 +12,10 @@ import pytest
 from docker import DockerClient
 
 from tests.harness import ADMIN, TIMEOUT_S, docker, host_image, services, until
-from tests.harness.environments import environment
+from tests.harness.environments import python_of
 
 from .trees import described
 
-AUTOGEN = environment("docker-autogen")
 IMAGE = "longshore-test/mounting:latest"
 PREPARE = """
 mkdir -p /app /home /workspace; cd /app; echo old >value; git init -q; touch /workspace/of-image
@@ -91,7 +90,7 @@ def test_multi_swe_bench_tests_the_mounted_patch_and_not_that_of_the_image(fleet
 def test_autogen_sees_the_same(fleet, on_both):
     def run(host, name):
         directory = fleet.write(name, {"given.txt": "given\n", "lib/other.sh": ""})
-        command = [AUTOGEN / "bin/python", Path(__file__).with_name("autogen_client.py"), IMAGE, directory]
+        command = [python_of("docker-autogen"), Path(__file__).with_name("autogen_client.py"), IMAGE, directory]
         printed = subprocess.check_output(command, env=fleet.env | {"DOCKER_HOST": host}, timeout=TIMEOUT_S)
         return [json.loads(line) for line in printed.splitlines()], described(directory)
 

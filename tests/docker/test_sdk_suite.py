@@ -13,7 +13,6 @@ from xml.etree import ElementTree
 from tests.harness import ADMIN, BUSYBOX, ROOT, docker, services
 from tests.harness.environments import environment
 
-SDK = environment("docker-sdk")
 FILES = ["api_container_test", "api_exec_test", "api_healthcheck_test", "models_containers_test"]
 REFERENCE = ROOT / "docs/reference/docker.md"
 
@@ -29,17 +28,17 @@ REFUSAL = r"Longshore does not serve [^;\n]*|\S+ is not supported by Longshore"
 
 def run_once(tests, host, folder):
     """Returns `None` for each test that has passed, and the error of each other one."""
-    report = folder / "report.xml"
+    sdk, report = environment("docker-sdk"), folder / "report.xml"
     command = [
-        SDK / "bin/pytest",
+        sdk / "bin/pytest",
         "-p",
         "no:cacheprovider",
         "--timeout=120",
-        f"--rootdir={SDK}",
+        f"--rootdir={sdk}",
         f"--junitxml={report}",
     ]
     # A test that its authors expect to fail counts as failed, with its error.
-    command += ["--runxfail", "-vv", "--tb=short", *(SDK / "tests/integration" / test for test in tests)]
+    command += ["--runxfail", "-vv", "--tb=short", *(sdk / "tests/integration" / test for test in tests)]
     env = os.environ | {"DOCKER_HOST": host, "DOCKER_CONFIG": str(folder), "TMPDIR": str(folder), "PYTHONPATH": ""}
     with (folder / "sdk.log").open("a") as log:
         assert subprocess.run(command, cwd=folder, env=env, stdout=log, check=False).returncode in (0, 1)

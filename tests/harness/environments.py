@@ -17,9 +17,14 @@ CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "long
 
 
 def environment(group: str) -> Path:
-    """The directory of a group's environment, for a client that cannot run in pytest's own."""
+    """The directory of a group's environment, for a client that cannot run in pytest's own. Call it from a test or a
+    fixture: the short tier imports all of a suite's files, but installs only what its own tests need."""
     assert is_installed(group), f"the suite's profile in scripts/setup.sh must install the group {group}"
     return CACHE / group
+
+
+def python_of(group: str) -> Path:
+    return environment(group) / "bin/python"
 
 
 def requirements(group: str) -> list[str]:
