@@ -15,6 +15,11 @@ SCRIPTS = ROOT / "scripts"
 NOT_ROOT = ["setpriv", "--reuid", "61001", "--regid", os.getgid(), "--clear-groups"]
 
 
+def newer_programs(*release):
+    """The directory of a newer Engine's programs."""
+    return subprocess.check_output([SCRIPTS / "newer-dockerd.sh", *release], text=True).strip()
+
+
 class Disk:
     def __init__(self, folder):
         self.folder = folder
@@ -86,7 +91,7 @@ class Host:
         self.boot_id = disk.folder / "boot_id"  # what the worker sees after a power cut
         path = [str(programs)] if programs else []
         if store == "containerd":
-            path.append(subprocess.check_output([SCRIPTS / "newer-dockerd.sh"], text=True).strip())
+            path.append(newer_programs())
         self.variables = [f"PATH={':'.join([*path, os.environ['PATH']])}", f"DOCKER_STORE={store}"]
 
     def services(self, verb, *args):

@@ -7,6 +7,8 @@ import pytest
 
 from tests.harness import ADMIN, BUSYBOX, ROOT, certificate, shell
 
+from .disks import newer_programs, own_host
+
 IMAGE = "longshore-test/tls-clients:latest"
 CLIENTS = ["curl", "git", "python", "node", "java"]
 
@@ -230,9 +232,17 @@ def test_each_form_of_run_trusts_it_and_the_image_keeps_nothing(operator, compan
     assert_no_trace(images() - before, company)
 
 
-def test_here_documents_trust_it(operator):
-    if shell("docker version --format '{{.Server.Version}}'", ROOT).startswith("20."):
-        pytest.skip("this Engine knows no here-documents")
+@pytest.fixture
+def newer_host(operator):
+    """Engine 20.10 knows no here-documents."""
+    with own_host(operator, programs=newer_programs(), size="2G", inodes=100_000) as host:
+        shell(f"docker save --output {operator.home}/image.tar {IMAGE}", ROOT)
+        host.docker("load", "--input", operator.home / "image.tar")
+        host.start_worker()
+        yield host
+
+
+def test_here_documents_trust_it(operator, newer_host):
     lines = [f"FROM {IMAGE}", "RUN <<-END", "\t#!/bin/sh", "\t/check plain curl", "END"]
     lines += ["RUN sh <<END", "/check input curl", "END"]
     lines += [

@@ -1,12 +1,10 @@
 """With `pull: always`, a built image follows each image that BuildKit uses, however the Dockerfile names it."""
 
-import subprocess
-
 import pytest
 
 from tests.harness import BUSYBOX
 
-from .disks import SCRIPTS, own_host
+from .disks import newer_programs, own_host
 from .registry import running_registry
 from .test_pulls import SHOW, seen
 
@@ -20,8 +18,7 @@ def registry(tmp_path):
 @pytest.fixture
 def host(user, registry):
     """A host whose BuildKit has patterns, and lets `ONBUILD` copy from an image."""
-    programs = subprocess.check_output([SCRIPTS / "newer-dockerd.sh", "sid"], text=True).strip()
-    with own_host(user, programs=programs) as own, registry.serving(own.engine):
+    with own_host(user, programs=newer_programs("sid")) as own, registry.serving(own.engine):
         own.start_worker()
         yield own
 

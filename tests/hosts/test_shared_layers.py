@@ -2,7 +2,6 @@
 
 import io
 import json
-import subprocess
 import tarfile
 import threading
 from contextlib import contextmanager
@@ -11,7 +10,7 @@ import pytest
 
 from tests.harness import ADMIN, TIMEOUT_S, as_root, until
 
-from .disks import SCRIPTS, own_host
+from .disks import newer_programs, own_host
 from .registry import compressed, digest, layer, running_registry, small_layer
 
 SHARED_BLOB = digest(compressed(layer("shared"))).removeprefix("sha256:")
@@ -22,7 +21,7 @@ ENGINES = ["trixie", "sid"]
 @contextmanager
 def host_with_images(user, engine):
     """Yields a host and its registry, which has the images `one`, `two` and `three`. They share their lowest layer."""
-    programs = subprocess.check_output([SCRIPTS / "newer-dockerd.sh", engine], text=True).strip()
+    programs = newer_programs(engine)
     with (
         running_registry(user.home) as registry,
         own_host(user, "containerd", programs=programs) as host,
