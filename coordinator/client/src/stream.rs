@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::{BoxStream, StreamExt};
+use longshore_protocol::backoff::Backoff;
 use reqwest::header::{ACCEPT, HeaderName, HeaderValue};
 use tokio::time::timeout;
 
@@ -58,8 +59,7 @@ pub struct ResumingStream<F: Format> {
     format: F,
     decoded: VecDeque<F::Item>,
     was_connected: bool,
-    /// The number of consecutive failures.
-    failures: u32,
+    backoff: Backoff,
 }
 
 impl<F: Format> ResumingStream<F> {
@@ -72,7 +72,7 @@ impl<F: Format> ResumingStream<F> {
             format: F::start(None),
             decoded: VecDeque::new(),
             was_connected: false,
-            failures: 0,
+            backoff: Backoff::new(BACKOFF_FIRST, BACKOFF_MAX),
         }
     }
 
@@ -89,7 +89,7 @@ impl<F: Format> ResumingStream<F> {
         loop {
             if let Some(item) = self.decoded.pop_front() {
                 self.last_id = F::id(&item).map(str::to_owned).or(self.last_id.take());
-                self.failures = 0;
+                self.backoff.reset();
                 return Ok(Next::Item(item));
             }
             let Some(body) = &mut self.body else {
@@ -105,11 +105,9 @@ impl<F: Format> ResumingStream<F> {
                 Some(Err(reason)) => {
                     tracing::debug!(reason, "a stream was interrupted");
                     self.body = None;
-                    self.failures += 1;
                 }
                 None => {
                     self.body = None;
-                    self.failures += 1;
                     return Ok(Next::Closed);
                 }
             }
@@ -122,8 +120,10 @@ impl<F: Format> ResumingStream<F> {
     }
 
     async fn connect(&mut self) -> Result<(), ClientError> {
-        if self.failures > 0 {
-            tokio::time::sleep(backoff(self.failures)).await;
+        if self.was_connected {
+            // Callers cancel `next`, which must not make the pause longer.
+            tokio::time::sleep(self.backoff.pause()).await;
+            self.backoff.advance();
         }
         match send(&self.transport, self.request()).await {
             Ok(response) => {
@@ -135,7 +135,6 @@ impl<F: Format> ResumingStream<F> {
             }
             Err(error) if self.was_connected && error.is_transient() => {
                 tracing::debug!(%error, "cannot resume a stream yet");
-                self.failures += 1;
                 Ok(())
             }
             Err(error) => Err(error),
@@ -153,20 +152,4 @@ impl<F: Format> ResumingStream<F> {
 
 async fn send(transport: &Transport, request: Request) -> Result<Response, ClientError> {
     expect_success(transport.send(request).await?).await
-}
-
-fn backoff(failures: u32) -> Duration {
-    BACKOFF_FIRST.saturating_mul(1 << failures.min(16).saturating_sub(1)).min(BACKOFF_MAX)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_backoff_doubles_up_to_its_cap() {
-        assert_eq!(backoff(1), BACKOFF_FIRST);
-        assert_eq!(backoff(2), BACKOFF_FIRST * 2);
-        assert_eq!(backoff(100), BACKOFF_MAX);
-    }
 }

@@ -3,16 +3,17 @@
 use std::io;
 use std::time::Duration;
 
+use backon::{BackoffBuilder as _, ExponentialBackoff, ExponentialBuilder};
 use longshore_engine::{EngineError, ErrorClass};
 use longshore_protocol::transfer::TransferFault;
 
 use crate::metrics::TRANSFER_RETRIES;
 use crate::remote::RemoteError;
 
-/// The maximum number of retries without progress. They wait 0.2, 0.4, 0.8 and 1.6 s. After that the coordinator
-/// decides, because it can use other hosts.
-const RETRIES_MAX: u32 = 4;
-const WAIT_FIRST: Duration = Duration::from_millis(200);
+/// The retries without progress wait 0.2, 0.4, 0.8 and 1.6 s. After that the coordinator decides, because it can use
+/// other hosts.
+const WAITS: ExponentialBuilder =
+    ExponentialBuilder::new().with_min_delay(Duration::from_millis(200)).with_max_times(4);
 
 /// The longest `Retry-After` that is honoured. Registries limit requests per minute, or per few minutes. A longer wait
 /// fails the transfer, so that the steps that depend on it end and show the reason.
@@ -39,19 +40,25 @@ pub(crate) enum TransferError {
 }
 
 /// What one transfer has done so far.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Progress {
     /// The bytes transferred, measured before compression.
     pub(super) bytes: u64,
     pub(super) retried: Vec<String>,
-    /// The number of failures since a layer was last transferred.
-    failures: u32,
+    /// The waits that are left until a layer is next transferred.
+    waits: ExponentialBackoff,
+}
+
+impl Default for Progress {
+    fn default() -> Self {
+        Self { bytes: 0, retried: Vec::new(), waits: WAITS.build() }
+    }
 }
 
 impl Progress {
     pub(super) fn moved(&mut self, bytes: u64) {
         self.bytes += bytes;
-        self.failures = 0;
+        self.waits = WAITS.build();
     }
 
     /// Waits until the next try, or returns the error if it is not to be retried.
@@ -61,12 +68,9 @@ impl Progress {
             TransferError::Engine(error) if error.class() == ErrorClass::Retry => Duration::ZERO,
             _ => return Err(error),
         };
-        if self.failures == RETRIES_MAX || asked > WAIT_MAX {
-            return Err(error);
-        }
+        let Some(wait) = self.waits.next().filter(|_| asked <= WAIT_MAX) else { return Err(error) };
         self.note(&error);
-        tokio::time::sleep(asked.max(WAIT_FIRST * (1 << self.failures))).await;
-        self.failures += 1;
+        tokio::time::sleep(asked.max(wait)).await;
         Ok(())
     }
 
@@ -97,5 +101,19 @@ mod tests {
         assert!(progress.retry(asks_for(Duration::from_mins(5))).await.is_ok());
         assert!(progress.retry(asks_for(Duration::from_hours(1))).await.is_err());
         assert_eq!(began.elapsed().as_secs(), 5 * 60);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn each_layer_gets_four_retries_within_three_seconds() {
+        let mut progress = Progress::default();
+        for _layer in 0..2 {
+            let began = Instant::now();
+            for _ in 0..4 {
+                assert!(progress.retry(asks_for(Duration::ZERO)).await.is_ok());
+            }
+            assert!(progress.retry(asks_for(Duration::ZERO)).await.is_err());
+            assert_eq!(began.elapsed().as_secs(), 3);
+            progress.moved(1);
+        }
     }
 }
