@@ -39,6 +39,7 @@
 #                    SDK for Python, for the long form of tests/docker
 #   setup.sh tls-clients
 #                    a JDK, Maven, sudo and pip, for the long form of tests/hosts
+#   setup.sh mutants cargo-mutants and cargo-nextest
 #   setup.sh fuzz    a C++ compiler for libFuzzer
 #   setup.sh charts, setup.sh dashboards
 #                    what demo needs, postgres, prometheus, the Python packages of that suite, and helm and moto for charts
@@ -63,6 +64,7 @@ cargo_deny_version=0.20.2
 cargo_deny_built_version=0.19.0 # of conda-forge
 nextest_version=0.9.132
 cargo_deb_version=3.8.0
+cargo_mutants_version=27.1.0
 axe_version=4.14.1
 biome_version=2.6.11
 ruff_version=0.17.8
@@ -641,6 +643,7 @@ case ${1:-} in
     human-eval) install_human_eval all ;;
     data-libraries) install_python_packages scores-libraries ;;
     package) install_cargo_deb ;;
+    mutants) install_nextest; have cargo-mutants || from_crates cargo-mutants "$cargo_mutants_version" --debug ;;
     lint)
         # shellcheck disable=SC2046
         install_packages $(lint_needs | missing_packages)
