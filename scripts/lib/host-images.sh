@@ -39,14 +39,14 @@ python_rootfs() {
 }
 
 postgres_rootfs() {
-    local to=$1 home
+    local to=$1 home program
     home=$(printf '%s\n' /usr/lib/postgresql/* | sort -V | tail -n 1)
     [ -x "$home/bin/postgres" ] || die "no postgres: scripts/setup.sh fleet installs it"
     copy "$to" "$home" /usr/share/postgresql /usr/share/zoneinfo /usr/lib/locale/C.utf8
     echo postgres:x:999:999::/var/lib/postgresql:/bin/sh >>"$to/etc/passwd"
     echo postgres:x:999: >>"$to/etc/group"
     install -d -o 999 -g 999 "$to"/var/lib/postgresql{,/data} "$to/var/run/postgresql"
-    script "$to" pg_isready <<<"exec $home/bin/pg_isready \"\$@\""
+    for program in pg_isready psql; do script "$to" "$program" <<<"exec $home/bin/$program \"\$@\""; done
     script "$to" entrypoint <<END
 export PATH=$home/bin:\$PATH PGDATA=/var/lib/postgresql/data
 [ ! -f \$PGDATA/PG_VERSION ] || exec "\$@"
