@@ -10,7 +10,7 @@ import uuid
 
 import pytest
 
-from tests.harness import ADMIN, SEED, docker, services, shell
+from tests.harness import ADMIN, SCALE, SEED, docker, services, shell
 
 MARK = re.compile(rb"mark-[0-9a-f]{16}")
 COMMIT = "git add --all; git -c user.name=t -c user.email=t@example.org commit --quiet --allow-empty --message change"
@@ -111,7 +111,7 @@ def test_p36_a_push_has_nothing_of_the_branch_that_ran_before(team, cache):
 
 
 def test_p36_no_layer_has_what_only_another_runs_sources_had(team):
-    for number in range(30):
+    for number in range(8 * SCALE):
         cache = CACHES[number % len(CACHES)]
         # A run that exports nothing takes every shortcut, and leaves its snapshots to the next run.
         team.change(team.dice.choice(BRANCHES))

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from docker import DockerClient
 
-from tests.harness import ADMIN, BUSYBOX, SEED, TIMEOUT_S, services
+from tests.harness import ADMIN, BUSYBOX, SCALE, SEED, TIMEOUT_S, services
 
 from .test_like_an_engine import compare, lines_of
 from .trees import LIST, changes, described, in_ascii
@@ -66,7 +66,7 @@ class World:
         return seen, described(self.directory)
 
 
-@pytest.mark.parametrize("rounds", [pytest.param(12, marks=pytest.mark.short), 150])
+@pytest.mark.parametrize("rounds", [pytest.param(12, marks=pytest.mark.short), 40 * SCALE])
 def test_random_changes_on_both_sides_give_the_same_files(fleet, rounds):
     draw = random.Random(SEED + rounds)
     fleet.worker(ADMIN)

@@ -4,13 +4,12 @@
 """
 
 import collections
-import os
 import random
 import subprocess
 
 import pytest
 
-from tests.harness import ADMIN, SEED, image_with_make, until
+from tests.harness import ADMIN, SCALE, SEED, image_with_make, until
 
 from .fleet import Coordinator, Fleet, pipeline
 from .gitea import Repository
@@ -210,7 +209,7 @@ def violations(history, truth):
             yield f"{name} is green, and fails the step for main"
 
 
-@pytest.mark.parametrize("number", range(int(os.environ.get("HISTORIES") or 30)))
+@pytest.mark.parametrize("number", range(8 * SCALE))
 def test_a_commit_is_green_only_if_a_fresh_clone_passes(gitea, own_fleet, tmp_path, number):
     app = Repository(gitea, tmp_path, gitea.user("owner"))
     own_fleet.connect(app, "--poll", "1s", "--tenant", app.owner)

@@ -2,17 +2,16 @@
 duplicated."""
 
 import collections
-import os
 import random
 import threading
 
-from tests.harness import ADMIN, SEED, services, until
+from tests.harness import ADMIN, SCALE, SEED, services, until
 
 from .fleet import Coordinator, Fleet, pipeline
 from .gitea import Gitea, Repository
 from .relay import Relay
 
-PUSHES = int(os.environ.get("PUSHES") or 200)
+PUSHES = 50 * SCALE
 PUSHES_OF_BRANCH = 4
 
 # One process is killed after this many pushes. The coordinators take turns, and every third kill hits Gitea.

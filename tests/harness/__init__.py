@@ -14,7 +14,7 @@ import os
 from . import services
 from .certificates import certificate
 from .engines import docker, host_image, image_with_make, shell
-from .machine import ADMIN, AS_ROOT, BINARY, BUSYBOX, CACHE, ROOT, SEED, as_root, free_port
+from .machine import ADMIN, AS_ROOT, BINARY, BUSYBOX, CACHE, ROOT, SCALE, SEED, as_root, free_port
 from .user import Ended, Longshore
 from .wait import TIMEOUT_S, until
 
@@ -25,6 +25,7 @@ __all__ = [
     "BUSYBOX",
     "CACHE",
     "ROOT",
+    "SCALE",
     "SEED",
     "TIMEOUT_S",
     "Ended",

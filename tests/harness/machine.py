@@ -15,6 +15,8 @@ ADMIN = "admin-token"
 AS_ROOT = [] if os.geteuid() == 0 else ["sudo", "--preserve-env"]
 # pytest prints the seed at its start, and again after a failure.
 SEED = int(os.environ.get("SEED") or random.randrange(1 << 32))
+# Multiplies the number of cases that the slow random tests draw.
+SCALE = int(os.environ.get("SCALE") or 1)
 
 
 def as_root(*command: object, stdin: str = "") -> str:

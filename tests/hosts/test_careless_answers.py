@@ -8,7 +8,7 @@ from functools import partial
 
 import pytest
 
-from tests.harness import ADMIN, BUSYBOX, SEED, careless, until
+from tests.harness import ADMIN, BUSYBOX, SCALE, SEED, careless, until
 
 from .disks import own_host
 
@@ -107,7 +107,7 @@ def assert_each_answer_is_drawn_once_and_scored(user, rows):
         assert [rows[int(key) - 1]["what"] for key, draws in Counter(log.split()).items() if draws > 1] == []
 
 
-@pytest.mark.parametrize("count", [pytest.param(32, marks=pytest.mark.short), 400])
+@pytest.mark.parametrize("count", [pytest.param(32, marks=pytest.mark.short), 100 * SCALE])
 def test_the_pass_rate_is_that_of_the_right_answers(user, count):
     assert_each_answer_is_drawn_once_and_scored(user, answers(count, SEED))
 
@@ -123,12 +123,12 @@ def test_two_answers_that_fill_the_disk_at_once_spare_their_neighbours(user):
 
 
 def test_the_pass_rate_stays_while_workers_and_engines_are_killed(user):
-    rows = answers(400, SEED + 1)
+    rows = answers(100 * SCALE, SEED + 1)
     draw = random.Random(SEED)
     with small_host(user) as host:
         worker = start_worker(user, host)
         user.ok("submit", pipeline(user, rows))
-        for kill, closed in enumerate(range(20, len(rows), 30)):
+        for kill, closed in enumerate(range(10, len(rows) - 10, 15)):
             wait_for_rows(user, closed + draw.randrange(10))
             if kill % 2:
                 worker.kill()

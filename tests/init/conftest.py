@@ -40,10 +40,6 @@ IMAGE_VARIABLES = {
 }
 
 
-def pytest_addoption(parser):
-    parser.addoption("--breaks", type=int, help="break only a sample of this many files in each real project")
-
-
 @pytest.fixture(scope="session")
 def world(tmp_path_factory):
     """The network of tests/security with our index, which is also plugged into the Docker Engine's bridge."""

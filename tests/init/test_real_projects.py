@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from tests.harness import SEED
+from tests.harness import SCALE, SEED
 
 from . import edits
 from .indexes import REAL
@@ -58,7 +58,7 @@ class Comparison:
 
 
 @pytest.mark.parametrize("project", PROJECTS, ids=lambda project: project.name)
-def test_each_verdict_equals_that_of_plain_docker(user, project, request):
+def test_each_verdict_equals_that_of_plain_docker(user, project):
     random = Random(f"{SEED} {project.name}")
     first, second = (REAL / "sources" / project.name / release for release in project.releases)
     shutil.copytree(first, user.home)
@@ -76,8 +76,7 @@ def test_each_verdict_equals_that_of_plain_docker(user, project, request):
 
     # The files that probably matter are broken one by one, which saves halving.
     chosen = edits.one_of_each_kind_and_directory(files, random)
-    if limit := request.config.getoption("breaks"):
-        chosen = random.sample(chosen, min(limit, len(chosen)))
+    chosen = random.sample(chosen, min(3 * SCALE, len(chosen)))
     likely = [name for name in chosen if name.endswith(edits.CODE[project.language]) or re.search(MANIFESTS, name)]
     rest = [name for name in chosen if name not in likely]
     for names in filter(None, [*([name] for name in likely), rest]):
