@@ -1,6 +1,6 @@
 """Random histories of a project that `make` builds in a cached step. The oracle is `make` in a fresh clone.
 
-`HISTORIES` says how many, and `SEED` repeats them. `tests/sim/src/histories` has the same model without real programs.
+`tests/sim/src/histories` has the same model without real programs.
 """
 
 import collections
