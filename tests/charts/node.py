@@ -135,7 +135,7 @@ class Pod:
         else:
             [state] = [it for it in self.mounts() if it["destination"] == "/var/lib/longshore"]
             client = check.sqlite(f"{state['source']}/coordinator.db")
-        scheme = self.container["readinessProbe"]["httpGet"].get("scheme", "HTTP").lower()
+        scheme = "https" if any(it.startswith("--tls-cert") for it in self.container["args"]) else "http"
         address = self.url("http").replace("http", scheme, 1)
         return check.Coordinator(address, variables["LONGSHORE_TOKEN"], lambda it: as_root(*client, it).splitlines())
 
