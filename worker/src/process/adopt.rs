@@ -116,12 +116,12 @@ async fn state_after_reboot<E: Engine>(
         // The recorded result still counts. If a later step needs the files, the commit fails because the container is
         // gone.
         Some(result) if is_removed => ("ended", FoundState::Result(result)),
-        _ if record.handed_back => ("handed_back", FoundState::Lost(InfraCause::HandedBack.into())),
+        _ if record.handed_back => ("handed_back", FoundState::HostRestarted(InfraCause::HandedBack.into())),
         _ => {
             // Record the attempt as started, so that it is not run again if the worker restarts once more. The next
             // process would not know about the reboot.
             context.attempts.running(&record.record().claim, record.image).await;
-            ("lost", FoundState::HostRestarted)
+            ("lost", FoundState::HostRestarted("its host was restarted".into()))
         }
     }
 }

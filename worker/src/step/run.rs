@@ -149,9 +149,8 @@ async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: Found
             End { usage: usage.map(Box::new), ..End::of(outcome) }
         }
         // The log gets no note. At an offset that the coordinator has passed, only a part of it would be stored (P14).
-        FoundState::HostRestarted => {
-            let end = End::infra(InfraStage::Exec, "its host was restarted");
-            return End { may_still_run: task.job.spec.exclusive, ..end };
+        FoundState::HostRestarted(reason) => {
+            return End { may_still_run: task.job.spec.exclusive, ..End::infra(InfraStage::Exec, reason) };
         }
         FoundState::Lost(reason) => {
             let end = End::infra(InfraStage::Exec, reason);

@@ -109,7 +109,7 @@ pub(crate) enum FoundState {
     /// The attempt's container did not survive the restart, or cannot be used.
     Lost(InfraReason),
     /// The host was restarted while the attempt ran. Its spool may lack output that the coordinator has stored.
-    HostRestarted,
+    HostRestarted(InfraReason),
 }
 
 /// How an attempt ended, and what to do with its files.
