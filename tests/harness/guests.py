@@ -100,7 +100,7 @@ class Guest:
     def start_waiting_step(self) -> None:
         """Submits a step that runs until the file /go exists in its container."""
         self.run(f"longshore submit - <<<{shlex.quote(WAITING)}")
-        self.until("longshore logs last wait", prints="waiting")
+        self.until("longshore logs last wait | grep -x waiting")
 
     def end_waiting_step(self) -> None:
         # `docker exec` would not do. A supervisor that exits kills every process in its container, and AppArmor would
@@ -108,7 +108,8 @@ class Guest:
         names = self.run("docker ps --filter 'name=^longshore\\.' --format '{{.Names}}'").split()
         for name in names:
             if ".net." not in name and ".route" not in name:
-                self.run(f"touch /proc/$(docker inspect --format '{{{{.State.Pid}}}}' {name})/root/go")
+                # A container of an earlier step may have gone in the meantime.
+                self.call(f"touch /proc/$(docker inspect --format '{{{{.State.Pid}}}}' {name})/root/go")
 
     def check_waiting_step_passed_at_once(self) -> None:
         self.run("longshore watch last")

@@ -1,4 +1,4 @@
-"""Breaks real projects in every way. Each verdict must equal that of the project's own commands in plain Docker."""
+"""Breaks real projects in many ways. Each verdict must equal that of the project's own commands in plain Docker."""
 
 import re
 import shutil

@@ -1,6 +1,8 @@
 """One virtual machine, and the two ways in which Longshore runs there."""
 
+import shlex
 import shutil
+from contextlib import closing
 
 import pytest
 
@@ -37,9 +39,9 @@ def guest(request):
             machine.run(f"{CHECKOUT}/scripts/base-image.sh busybox; {CHECKOUT}/scripts/base-image.sh docker")
             machine.run("useradd --create-home --groups docker dev")
             yield machine
-            machine.run("journalctl --no-pager >/mnt/journal.log")
         finally:
-            machine.close()
+            with closing(machine):
+                machine.call("journalctl --no-pager >/mnt/journal.log")
 
 
 @pytest.fixture(scope="module")
@@ -60,14 +62,20 @@ def units(guest):
 
 
 @pytest.fixture(scope="module")
-def up(guest):
-    """`longshore up` of a user in the group docker, without a broker."""
+def no_broker(guest):
     guest.run("systemctl stop rabbitmq-server")
+
+
+@pytest.fixture(scope="module")
+def up(guest, no_broker):
+    """`longshore up` of a user in the group docker."""
     process = guest.spawn(f"exec {AS_USER} longshore up --allow-privileged --network-allow guest:7420", "/mnt/up.log")
     guest.until("longshore health")
     yield AS_USER
     try:
-        guest.check_runs(check.sqlite(guest.run("find /home/dev/.local -name coordinator.db")))
+        # It also serves the runs of `longshore run`, which have a file each.
+        files = guest.run("find /home/dev/.local -name coordinator.db -o -path '*/runs/*.db'").split()
+        guest.check_runs(["sh", "-ec", "; ".join(f'{shlex.join(check.sqlite(it))} "$0"' for it in files)])
     finally:
         assert guest.terminate(process) == 0
     check_ended_cleanly(guest, guest.run("cat /mnt/up.log"))

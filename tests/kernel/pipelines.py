@@ -135,7 +135,7 @@ class Pipelines:
 
     def test_a_cancel(self, way):
         way.submit("cancel")
-        way.guest.until(f"{way.prefix} longshore logs last wait", prints="waiting")
+        way.guest.until(f"{way.prefix} longshore logs last wait | grep -x waiting")
         way.longshore("cancel last")
         assert Run(way, 130).outcome("wait") == "cancelled"
         assert way.longshore("logs last cleanup") == "after TERM"

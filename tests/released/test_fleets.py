@@ -19,13 +19,13 @@ def using(user, binary):
     return user
 
 
-def start_fleet(user, coordinator, worker, *flags):
+def start_fleet(user, coordinator, worker, *flags, token=ADMIN):
     """Its state directories stay the same for a user."""
     address = f"127.0.0.1:{free_port()}"
-    user.env |= {"LONGSHORE_TOKEN": ADMIN, "LONGSHORE_COORDINATOR": f"http://{address}"}
+    user.env |= {"LONGSHORE_COORDINATOR": f"http://{address}"} | ({"LONGSHORE_TOKEN": token} if token else {})
     state = ["--state", user.home / "coordinator"]
-    using(user, coordinator).start(": ready", "coordinator", "--listen", address, *state, *flags, token=ADMIN)
-    using(user, worker).start(": ready", "worker", "--state", user.home / "worker", token=ADMIN)
+    using(user, coordinator).start(": ready", "coordinator", "--listen", address, *state, *flags, token=token)
+    using(user, worker).start(": ready", "worker", "--state", user.home / "worker", token=token)
 
 
 def stop_old_fleet(user):
@@ -53,8 +53,9 @@ def new_database():
     return ["--database", urlsplit(server)._replace(path=name).geturl()]
 
 
-def test_its_worker_and_client_work_with_todays_coordinator(user, old):
-    start_fleet(user, BINARY, old)
+@pytest.mark.parametrize("token", [None, ADMIN])
+def test_its_worker_and_client_work_with_todays_coordinator(user, old, token):
+    start_fleet(user, BINARY, old, token=token)
     fails_as_planned(user, "submit", PIPELINE, "--watch")
     shows_the_run(user)
     assert "alive" in user.ok("workers")
@@ -71,16 +72,16 @@ def test_its_worker_gets_no_build_that_begins_with_another_built_image(user, old
     assert unknown in user.ok("why", "last", "s")
 
 
-@pytest.mark.parametrize("store", ["sqlite", "postgres"])
-def test_todays_fleet_continues_with_its_state(user, old, store):
+@pytest.mark.parametrize(("store", "token"), [("sqlite", None), ("postgres", ADMIN)])
+def test_todays_fleet_continues_with_its_state(user, old, store, token):
     flags = new_database() if store == "postgres" else []
-    start_fleet(user, old, old, *flags)
+    start_fleet(user, old, old, *flags, token=token)
     fails_as_planned(user, "submit", PIPELINE, "--watch")
     logs = user.ok("logs", "last", "fails")
     [worker] = re.findall(r"^(\S+) .*alive", user.ok("workers"), re.MULTILINE)
     stop_old_fleet(user)
 
-    start_fleet(user, BINARY, BINARY, *flags)
+    start_fleet(user, BINARY, BINARY, *flags, token=token)
     shows_the_run(user)
     assert user.ok("logs", "last", "fails") == logs
     # The worker has the same id, which shows that it has read its old state directory.
