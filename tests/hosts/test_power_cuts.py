@@ -344,3 +344,5 @@ def test_a_coordinator_keeps_the_layers_outputs_and_logs_that_it_has_confirmed(u
         outputs = user.api("GET", f"/v1/runs/{user.ended('', ADMIN).id}/steps/s/outputs", ADMIN)
         assert b"299999\n300000\n" in outputs.content
         assert user.api("GET", address, ADMIN).content == layer
+        # The checker reads the database on this disk.
+        user.stop()

@@ -40,7 +40,7 @@ def host(tmp_path_factory):
     with own_host(user, programs=user.home) as own:
         info = json.loads(own.docker("info", "--format", "{{json .}}"))
         assert (info["MemoryLimit"], info["CpuCfsQuota"], info["PidsLimit"]) == (False, False, False)
-        own.start_worker()
+        own.start_worker(slots=2)
         yield own
 
 
@@ -80,13 +80,15 @@ def test_doctor_names_each_limit(host):
 
 
 def test_the_fleet_tries_another_host(host):
-    able = host.user.worker(ADMIN, "--slots", 4)
+    # The host that cannot enforce the limit has more free slots, so it gets the first attempt.
+    able = host.user.worker(ADMIN, "--slots", 1)
     hold = {"resources": {"memory": "32MiB"}, "run": "dd if=/dev/zero of=/dev/null bs=100M count=1"}
-    run = host.user.run(*({"name": f"s{n}"} | hold for n in range(4)))
+    run = host.user.run(hold)
     able.terminate()
     able.wait(TIMEOUT_S)
-    assert {run.outcome(name) for name in run.steps} == {"oom_killed"}
-    assert any("cannot enforce" in str(step["attempts"][0]["outcome"]) for step in run.steps.values())
+    refused, killed = (attempt["outcome"] for attempt in run.steps["s"]["attempts"])
+    assert "cannot enforce" in refused["reason"]
+    assert killed["kind"] == "oom_killed"
 
 
 def test_a_worker_stops_when_its_engine_comes_back_with_fewer_limits(host):
