@@ -63,7 +63,7 @@ class ControlPlane:
             f"--service-account-key-file={key}",
             f"--service-account-signing-key-file={key}",
         )
-        until(self.is_ready)
+        until("the API server is ready", self.is_ready)
 
     def is_ready(self) -> bool:
         for process in self.processes:
