@@ -9,6 +9,7 @@ import requests
 import yaml
 
 from tests.harness import ROOT, as_root
+from tests.harness.engines import newer_programs
 
 from .chart import container_of, named, pod_of, render, value_set
 from .client import Client
@@ -23,7 +24,7 @@ def containerd_store(tmp_path_factory):
     """The chart values for a Docker Engine with the containerd image store. As under systemd, containerd has its own
     directory."""
     home = tmp_path_factory.mktemp("engine")
-    path = subprocess.check_output([SCRIPTS / "newer-dockerd.sh"], text=True).strip() + ":" + os.environ["PATH"]
+    path = newer_programs() + ":" + os.environ["PATH"]
     script = ["env", f"PATH={path}", "DOCKER_STORE=containerd", "LONGSHORE_TEST_DOCKER_2=", SCRIPTS / "services.sh"]
     as_root(*script, "up", home, "--only", "docker-2", "--while", str(os.getpid()))
     try:

@@ -9,6 +9,11 @@ from . import services
 from .machine import BUSYBOX, ROOT
 
 
+def newer_programs(*release):
+    """The directory of a newer Engine's programs."""
+    return subprocess.check_output([ROOT / "scripts/newer-dockerd.sh", *release], text=True).strip()
+
+
 def docker(*arguments, engine=None):
     """Runs `docker` for an Engine, by default the first, and returns its output."""
     command = ["docker", "--host", engine or services.engine(), *map(str, arguments)]

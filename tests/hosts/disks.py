@@ -10,14 +10,10 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from tests.harness import ADMIN, AS_ROOT, BINARY, ROOT, as_root, until
+from tests.harness.engines import newer_programs
 
 SCRIPTS = ROOT / "scripts"
 NOT_ROOT = ["setpriv", "--reuid", "61001", "--regid", os.getgid(), "--clear-groups"]
-
-
-def newer_programs(*release):
-    """The directory of a newer Engine's programs."""
-    return subprocess.check_output([SCRIPTS / "newer-dockerd.sh", *release], text=True).strip()
 
 
 class Disk:

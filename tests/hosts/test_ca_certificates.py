@@ -6,8 +6,9 @@ import re
 import pytest
 
 from tests.harness import ADMIN, BUSYBOX, ROOT, certificate, shell
+from tests.harness.engines import newer_programs
 
-from .disks import newer_programs, own_host
+from .disks import own_host
 
 IMAGE = "longshore-test/tls-clients:latest"
 CLIENTS = ["curl", "git", "python", "node", "java"]

@@ -3,8 +3,9 @@
 import pytest
 
 from tests.harness import BUSYBOX
+from tests.harness.engines import newer_programs
 
-from .disks import newer_programs, own_host
+from .disks import own_host
 from .registry import running_registry
 from .test_pulls import SHOW, seen
 

@@ -9,8 +9,9 @@ from contextlib import contextmanager
 import pytest
 
 from tests.harness import ADMIN, TIMEOUT_S, as_root, until
+from tests.harness.engines import newer_programs
 
-from .disks import newer_programs, own_host
+from .disks import own_host
 from .registry import compressed, digest, layer, running_registry, small_layer
 
 SHARED_BLOB = digest(compressed(layer("shared"))).removeprefix("sha256:")
