@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the program of each earlier release from its commit, as target/released/RELEASE, unless it is built already.
+# Builds the program of each earlier release from its commit, unless the cache of setup.sh has it as released/COMMIT.
 # RELEASES=0.3.0,0.4.0 selects some.
 #
 #   build-releases.sh
@@ -9,6 +9,7 @@ set -euo pipefail
 cd "$root"
 
 dir=$target/released
+programs=$cache/released
 
 # build RELEASE COMMIT: all releases share a target directory, for the dependencies that they have in common.
 build() {
@@ -20,10 +21,13 @@ build() {
     git archive "$2" | tar --extract --touch --directory "$dir/source"
     env -C "$dir/source" "CARGO_TARGET_DIR=$dir" CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false \
         cargo build --quiet --locked --package longshore </dev/null
-    cp "$dir/debug/longshore" "$dir/$1"
+    mkdir -p "$programs"
+    cp "$dir/debug/longshore" "$programs/$2.part"
+    mv "$programs/$2.part" "$programs/$2"
 }
 
 [ $# = 0 ] || usage
+take_turn released
 while read -r release commit; do
-    if [[ ,${RELEASES:-$release}, == *,$release,* && ! -x $dir/$release ]]; then build "$release" "$commit"; fi
+    if [[ ,${RELEASES:-$release}, == *,$release,* && ! -x $programs/$commit ]]; then build "$release" "$commit"; fi
 done <tests/released/commits

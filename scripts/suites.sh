@@ -135,9 +135,12 @@ install_ahead() {
 # reports the error.
 compile_ahead() {
     local began=$SECONDS
-    scripts/build-releases.sh || true
+    beside releases scripts/build-releases.sh
+    beside sim-build scripts/test-sim.sh build
     scripts/install-commit.sh HEAD >/dev/null || true
-    scripts/test-sim.sh build || true
+    wait
+    # The remaining suites test the program that users get, which is also the faster one.
+    if LONGSHORE_TEST_BINARY=$(binary_of dist); then export LONGSHORE_TEST_BINARY; fi
     compiled=$((SECONDS - began))
 }
 

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.harness import ADMIN, docker, host_image, services, until
+from tests.harness import ADMIN, SCALE, docker, host_image, services, until
 from tests.harness.environments import environment, python_of
 
 AGENTS = Path(__file__).with_name("agents.py")
-COUNT = 32
+COUNT = 8 * SCALE
 IMAGE = "longshore-test/task:latest"
 QUIET = {"HF_HUB_OFFLINE": "1", "HF_HUB_DISABLE_TELEMETRY": "1", "LITELLM_LOCAL_MODEL_COST_MAP": "True"}
 

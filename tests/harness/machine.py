@@ -3,10 +3,14 @@
 import os
 import random
 import subprocess
+from collections.abc import Sequence
+from typing import TypeVar
 
 from .environments import CACHE, ROOT
 
 __all__ = ["CACHE", "ROOT"]
+
+T = TypeVar("T")
 
 TARGET = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
 BINARY = os.environ.get("LONGSHORE_TEST_BINARY") or str(TARGET / "debug/longshore")
@@ -17,6 +21,11 @@ AS_ROOT = [] if os.geteuid() == 0 else ["sudo", "--preserve-env"]
 SEED = int(os.environ.get("SEED") or random.randrange(1 << 32))
 # Multiplies the number of cases that the slow random tests draw.
 SCALE = int(os.environ.get("SCALE") or 1)
+
+
+def one_of(variants: Sequence[T], case: object) -> Sequence[T]:
+    """The variants with which a slow case runs: one that the seed draws for this case, or all with a larger `SCALE`."""
+    return variants if SCALE > 1 else [random.Random(f"{SEED} {case}").choice(variants)]
 
 
 def as_root(*command: object, stdin: str = "") -> str:

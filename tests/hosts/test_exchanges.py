@@ -6,7 +6,7 @@ from functools import partial
 
 import pytest
 
-from tests.harness import ADMIN, BUSYBOX, TIMEOUT_S, as_root, until
+from tests.harness import ADMIN, BUSYBOX, TIMEOUT_S, as_root, one_of, until
 
 from .disks import NOT_ROOT, own_host
 from .holding_proxy import LOAD, HoldingProxy, StallingProxy
@@ -14,6 +14,7 @@ from .holding_proxy import LOAD, HoldingProxy, StallingProxy
 STORES = ["overlay2", "containerd"]
 CHECK = "seq 400000 | cmp - /numbers; [ ! -e /bin/yes ]"
 NUMBERS_BYTES = 2_688_895
+FAULTS = [(layer, fault) for layer in ("own", "received") for fault in ("worker", "engine", "power", "prune")]
 
 # The Engine has executed the call, and the worker has not got its answer.
 POINTS = {
@@ -65,10 +66,8 @@ def check_host(user, host):
     assert host.sizes(".longshore-placeholder") == []
 
 
-@pytest.mark.parametrize("store", STORES)
-@pytest.mark.parametrize("fault", ["worker", "engine", "power", "prune"])
-@pytest.mark.parametrize("layer", ["own", "received"])
-def test_a_fault_at_each_point(user, store, fault, layer):
+@pytest.mark.parametrize(("layer", "fault", "store"), [(*it, store) for it in FAULTS for store in one_of(STORES, it)])
+def test_a_fault_at_each_point(user, layer, fault, store):
     keys = {"pool": "sender"} if layer == "received" else {}
     with own_host(user, store) as host, HoldingProxy(host, b"never") as engine, StallingProxy(user, b"never") as blobs:
         start = partial(host.start_worker, "--coordinator", blobs.url, engine=f"unix://{engine.server_address}")

@@ -17,6 +17,13 @@ MODULES = [
     ("longshore", "binary", "images"),
 ]
 
+LEFT_OUT = [
+    # These Debians have no gVisor.
+    "::under_runsc::",
+    # It tests when the worker decides to commit, which does not depend on the Engine.
+    "::a_chain_of_a_thousand_steps_",
+]
+
 
 @functools.cache
 def build(crate, program):
@@ -29,8 +36,7 @@ def build(crate, program):
 def test_module(guest, crate, program, module):
     path = build(crate, program)
     listed = [it.removesuffix(": test") for it in guest.run(f"{path} --list").splitlines() if it.endswith(": test")]
-    # These Debians have no gVisor.
-    names = [it for it in listed if module in ("", it.split("::")[0]) and "::under_runsc::" not in it]
+    names = [it for it in listed if module in ("", it.split("::")[0]) and not any(part in it for part in LEFT_OUT)]
     assert names
     # There are more threads than processors, because most tests spend their time waiting.
     run = f"cd {crate}; {path} --include-ignored --test-threads 3 --exact {' '.join(names)}"

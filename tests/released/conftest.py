@@ -5,9 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.harness.machine import TARGET
+from tests.harness import CACHE
 
-RELEASES = [line.split()[0] for line in Path(__file__).with_name("commits").read_text().splitlines()]
+COMMITS = dict(line.split() for line in Path(__file__).with_name("commits").read_text().splitlines())
+RELEASES = list(COMMITS)
 
 
 def pytest_generate_tests(metafunc):
@@ -23,4 +24,4 @@ def pytest_generate_tests(metafunc):
 @pytest.fixture
 def old(release):
     """The release's program."""
-    return str(TARGET / "released" / release)
+    return str(CACHE / "released" / COMMITS[release])

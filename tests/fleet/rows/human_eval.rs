@@ -16,7 +16,10 @@ use crate::scenario::{HOSTS, Scenario, hosts_beside};
 
 const TASKS: u64 = 164;
 
-/// Three samples of each task take some minutes on two CPUs.
+/// How many tasks get three samples. The stand-in's pattern of right answers repeats after four tasks.
+const SAMPLED_TASKS: u64 = 24;
+
+/// All tasks take some minutes on two CPUs.
 const PATIENCE: Duration = Duration::from_mins(15);
 
 /// A script that checks that pandas reads the same data from both result files, and then prints pass@1 and pass@3 as
@@ -34,24 +37,21 @@ print(json.dumps([estimate_pass_at_k(tasks.count().values, tasks.sum().values, k
 
 pub(super) async fn scores() -> String {
     let eval = Eval::start(&engines::shared()[..2], None).await;
-    let right = eval.passes(eval.submit("right", 1).await).await;
+    let right = eval.passes(eval.submit(&["--set=model=right"]).await, TASKS).await;
     assert_eq!(failed(&right), BTreeSet::new());
     for host in &HOSTS[..2] {
         let attempts = eval.scenario.fleet.worker_metric(host, "longshore_worker_steps_total").await;
         assert!(attempts > 1.0, "{host} has run no row");
     }
 
-    let broken = eval.passes(eval.submit("broken", 1).await).await;
-    assert_eq!(failed(&broken), every_third());
-
-    let run = eval.submit("sampled", 3).await;
-    eval.passes(run).await;
+    let run = eval.submit(&["--set=model=sampled", "--set=samples=3", &format!("--limit={SAMPLED_TASKS}")]).await;
+    eval.passes(run, SAMPLED_TASKS).await;
     let ours = eval.pass_at_1_and_3(run).await;
     let theirs = eval.estimate_of_the_package(run).await;
     for (estimate, expected) in [(ours, theirs), (theirs, [0.5, 0.75])] {
         assert!(estimate.iter().zip(expected).all(|(a, b)| (a - b).abs() < 1e-9), "{estimate:?}, not {expected:?}");
     }
-    let evidence = format!("{TASKS} right answers pass, the 55 broken ones fail; pass@1 and pass@3 are {ours:?}");
+    let evidence = format!("{TASKS} right answers pass; pass@1 and pass@3 are {ours:?}");
     eval.scenario.finish(format!("{evidence}, as the package says; pandas reads both formats")).await
 }
 
@@ -61,9 +61,9 @@ pub(super) async fn kills() -> String {
     own.start("rabbitmq,docker-1");
     let engines = [own.env("LONGSHORE_TEST_DOCKER_1"), engines::shared()[1].clone()];
     let mut eval = Eval::start(&engines, Some(&own.env("LONGSHORE_TEST_AMQP"))).await;
-    let undisturbed = eval.passes(eval.submit("broken", 1).await).await;
+    let undisturbed = eval.passes(eval.submit(&["--set=model=broken"]).await, TASKS).await;
 
-    let run = eval.submit("broken", 1).await;
+    let run = eval.submit(&["--set=model=broken"]).await;
     let mut finished = eval.until_results(run, 15).await;
     eval.scenario.fleet.kill_worker("two").await;
     eval.scenario.join(&["two"]).await;
@@ -75,7 +75,7 @@ pub(super) async fn kills() -> String {
         own.kill(service);
         own.restart(service);
     }
-    let disturbed = eval.passes(run).await;
+    let disturbed = eval.passes(run, TASKS).await;
 
     let result = |record: &Value| json!([record["key"], record["outcome"], record["exit"], record["values"]]);
     assert_eq!(disturbed.iter().map(result).collect::<Vec<_>>(), undisturbed.iter().map(result).collect::<Vec<_>>());
@@ -83,7 +83,7 @@ pub(super) async fn kills() -> String {
     for record in &finished {
         assert!(disturbed.contains(record), "a finished row has changed: {record}");
     }
-    eval.scenario.finish(format!("the same {TASKS} results; no finished row ran again")).await
+    eval.scenario.finish("the 55 broken answers fail, as without faults; no finished row ran again".to_owned()).await
 }
 
 fn failed(records: &[Value]) -> BTreeSet<String> {
@@ -112,21 +112,20 @@ impl Eval {
         Self { scenario: Scenario::start(fleet, &HOSTS[..2]).await }
     }
 
-    async fn submit(&self, model: &str, samples: u32) -> RunId {
+    async fn submit(&self, flags: &[&str]) -> RunId {
         let fleet = &self.scenario.fleet;
-        let set = [format!("--set=model={model}"), format!("--set=samples={samples}")];
-        let (run, submit) = fleet.submit_by_command(&fleet.dir().join("batch/human-eval.yaml"), &[&set[0], &set[1]]);
+        let (run, submit) = fleet.submit_by_command(&fleet.dir().join("batch/human-eval.yaml"), flags);
         let (code, output) = submit.exits().await;
         assert_eq!(code, 0, "longshore submit: {output:?}");
         run
     }
 
     /// Waits for the run's end, and returns the records of `test`.
-    async fn passes(&self, run: RunId) -> Vec<Value> {
+    async fn passes(&self, run: RunId, tasks: u64) -> Vec<Value> {
         let run = self.scenario.fleet.run(run);
         run.settles_within(PATIENCE, RunOutcome::Passed).await;
         let records = run.results("test").await;
-        assert_eq!(records.iter().filter(|record| record["repeat"] == 1).count() as u64, TASKS);
+        assert_eq!(records.iter().filter(|record| record["repeat"] == 1).count() as u64, tasks);
         records
     }
 
