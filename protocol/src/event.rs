@@ -158,6 +158,7 @@ pub struct Finished {
 /// The outcome of an attempt, and the snapshot or container in which child steps can find its files. The coordinator's
 /// journal stores it unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[expect(clippy::struct_excessive_bools, reason = "independent fields of a message")]
 pub struct AttemptResult {
     /// How the attempt ended.
     pub outcome: Outcome,
@@ -165,6 +166,9 @@ pub struct AttemptResult {
     pub cached: bool,
     /// The length of each output stream (P14).
     pub output: Offsets,
+    /// The host was restarted during the attempt, so the command may have printed more than `output` counts (P14).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub end_unknown: bool,
     /// The committed snapshot of the attempt's files, if there is one. It is on the sender's Engine.
     pub snapshot: Option<SnapshotId>,
     /// The size of the snapshot's own layer, if the Engine reported it. The scheduler uses this size to estimate the
@@ -222,6 +226,7 @@ impl AttemptResult {
             outcome,
             cached: false,
             output: Offsets::default(),
+            end_unknown: false,
             snapshot: None,
             snapshot_bytes: None,
             parked: false,

@@ -50,9 +50,8 @@ def test_a_reported_snapshot_survives(user, store, worker):
         lost, _ = steps(user)["s"]["attempts"]
         assert "its host was restarted" in lost["outcome"]["reason"]
         log = user.api("GET", f"/v1/runs/{user.ended('', ADMIN).id}/logs?step=s&attempt=1", ADMIN).text
-        # The second line is absent if the worker's spool had reached the disk.
         gap = "… the worker was lost, so it is not known how much is missing here"
-        assert log.splitlines() in (["waiting", gap], ["waiting"])
+        assert log.splitlines() == ["waiting", gap]
 
 
 def test_the_step_of_a_parked_container_runs_again(user):

@@ -68,6 +68,8 @@ pub(crate) enum Entry {
     /// The command is being stopped because the worker is shutting down. However the command ends, the attempt is
     /// handed back to the coordinator to be retried.
     HandedBack { claim: AttemptId },
+    /// The host was restarted before the attempt had finished. The worker's later processes see no new boot.
+    HostRestarted { claim: AttemptId },
     /// P16: the command has ended. The result is recorded before the container is cleaned, because the supervisor then
     /// forgets the result. A commit follows, which the Engine might finish even if the worker dies.
     #[serde(rename = "ended")]
@@ -138,6 +140,7 @@ pub(crate) struct Unfinished {
     pub(crate) image: Option<ImageHash>,
     pub(crate) cancelled: Option<CancelledBy>,
     pub(crate) handed_back: bool,
+    pub(crate) host_restarted: bool,
     /// The command's result, once it has ended. If this is set, a commit of the container might be running.
     pub(crate) ended: Option<CommandResult>,
 }
@@ -170,6 +173,7 @@ impl Records {
                     image: None,
                     cancelled: None,
                     handed_back: false,
+                    host_restarted: false,
                     ended: None,
                 };
                 self.attempts.insert(key, AttemptState::Unfinished(Box::new(unfinished)));
@@ -186,6 +190,7 @@ impl Records {
             }),
             Entry::Cancelled { claim, by } => self.change(&claim, |attempt| attempt.cancelled = Some(by)),
             Entry::HandedBack { claim } => self.change(&claim, |attempt| attempt.handed_back = true),
+            Entry::HostRestarted { claim } => self.change(&claim, |attempt| attempt.host_restarted = true),
             Entry::CommandEnded { claim, ended } => self.change(&claim, |attempt| attempt.ended = Some(*ended)),
             Entry::Committing { claim } => {
                 if let Some(parked) = self.parked.get_mut(&AttemptKey::of(&claim)) {
@@ -228,8 +233,18 @@ impl Records {
         for attempt in self.attempts.values() {
             match attempt {
                 AttemptState::Unfinished(attempt) => {
-                    let Unfinished { job, taken, devices, reports, running, image, cancelled, handed_back, ended } =
-                        &**attempt;
+                    let Unfinished {
+                        job,
+                        taken,
+                        devices,
+                        reports,
+                        running,
+                        image,
+                        cancelled,
+                        handed_back,
+                        host_restarted,
+                        ended,
+                    } = &**attempt;
                     let claim = attempt_id_of(job);
                     entries.push(Entry::Claimed { job: Box::new(job.clone()) });
                     let taken = taken.clone().map(Box::new);
@@ -242,6 +257,7 @@ impl Records {
                     let ended = ended.clone().map(Box::new);
                     entries.extend(ended.map(|ended| Entry::CommandEnded { claim: claim.clone(), ended }));
                     entries.extend(handed_back.then(|| Entry::HandedBack { claim: claim.clone() }));
+                    entries.extend(host_restarted.then(|| Entry::HostRestarted { claim: claim.clone() }));
                     entries.extend(cancelled.clone().map(|by| Entry::Cancelled { claim, by }));
                 }
                 AttemptState::Finished(finished) => {
@@ -330,6 +346,7 @@ pub(crate) mod tests {
                 | Self::Running { claim, .. }
                 | Self::Cancelled { claim, .. }
                 | Self::HandedBack { claim }
+                | Self::HostRestarted { claim }
                 | Self::CommandEnded { claim, .. }
                 | Self::Committing { claim }
                 | Self::Forgotten { claim }
@@ -437,6 +454,7 @@ pub(crate) mod tests {
             Entry::Running { claim: child.clone(), image: None },
             Entry::Cancelled { claim: child.clone(), by: CancelledBy::User },
             Entry::HandedBack { claim: child.clone() },
+            Entry::HostRestarted { claim: child.clone() },
             Entry::Forgotten { claim: claimed("parent").claim() },
             finished("child"),
             Entry::Forgotten { claim: child.clone() },

@@ -41,6 +41,9 @@ pub(crate) struct SpoolWriter {
     accepted: u64,
     partials: PartialLines,
     tail: VecDeque<u8>,
+    /// P14: the spool may have lost its end. It then takes no notes, because the coordinator may have stored other
+    /// output at their offsets, and would keep only a part of them.
+    pub(crate) end_unknown: bool,
 }
 
 /// P15: how much output a step may have.
@@ -68,7 +71,8 @@ impl SpoolWriter {
         let splitters = [Stream::Stdout, Stream::Stderr].map(splitter);
         // Once output was dropped, nothing more is accepted: a log has at most one gap, at its end.
         let accepted = if end.missing.total() > 0 { limits.total } else { end.command_output().total() };
-        Ok(Self { file, splitters, limits, share, accepted, partials: PartialLines::default(), tail: VecDeque::new() })
+        let (partials, tail) = (PartialLines::default(), VecDeque::new());
+        Ok(Self { file, splitters, limits, share, accepted, partials, tail, end_unknown: false })
     }
 
     /// Makes the writer also publish unfinished lines to `partials`.
@@ -165,6 +169,9 @@ impl SpoolWriter {
 
     /// Writes a line from the worker to the log's standard error, to explain why the step ended as it did.
     pub(crate) async fn note(&mut self, text: &str) -> io::Result<()> {
+        if self.end_unknown {
+            return Ok(());
+        }
         let at_ms = now_ms();
         let mut runs = Vec::new();
         // Put the note on its own line, even if the command's last line has no newline.

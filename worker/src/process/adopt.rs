@@ -82,7 +82,9 @@ async fn adopt_attempt<E: Engine>(
     let key = AttemptKey::of(&claim);
     let (spool, progress) = recover_spool(context, key).await;
     let fence = context.fence(&claim);
-    let (what, state) = if has_rebooted {
+    let end_unknown = has_rebooted || record.host_restarted;
+    let (what, state) = if end_unknown {
+        context.attempts.host_restarted(&claim).await;
         state_after_reboot(context, record, &fence).await
     } else {
         find_state(context, record, &fence, spool.command_output()).await
@@ -99,7 +101,8 @@ async fn adopt_attempt<E: Engine>(
     let room = (!matches!(state, FoundState::Nothing))
         .then(|| context.admission.adopt(&claim, crate::limits::size_of(&record.job.spec), record.devices.clone()));
     let inherited_reports = record.reports.clone().unwrap_or_default();
-    (record.clone(), attempt, Found { spool: Some(spool), taken, image: record.image, room, inherited_reports, state })
+    let found = Found { spool: Some(spool), end_unknown, taken, image: record.image, room, inherited_reports, state };
+    (record.clone(), attempt, found)
 }
 
 /// Removes an attempt's container after a reboot of the host, and decides the attempt's state. The container must not
@@ -116,13 +119,8 @@ async fn state_after_reboot<E: Engine>(
         // The recorded result still counts. If a later step needs the files, the commit fails because the container is
         // gone.
         Some(result) if is_removed => ("ended", FoundState::Result(result)),
-        _ if record.handed_back => ("handed_back", FoundState::HostRestarted(InfraCause::HandedBack.into())),
-        _ => {
-            // Record the attempt as started, so that it is not run again if the worker restarts once more. The next
-            // process would not know about the reboot.
-            context.attempts.running(&record.record().claim, record.image).await;
-            ("lost", FoundState::HostRestarted("its host was restarted".into()))
-        }
+        _ if record.handed_back => ("handed_back", FoundState::Lost(InfraCause::HandedBack.into())),
+        _ => ("lost", FoundState::Lost("its host was restarted".into())),
     }
 }
 

@@ -233,6 +233,11 @@ impl Attempts {
         self.append(Entry::HandedBack { claim: claim.clone() }).await;
     }
 
+    /// Records that the host was restarted during the attempt, in case the worker restarts once more.
+    pub(crate) async fn host_restarted(&self, claim: &AttemptId) {
+        self.append(Entry::HostRestarted { claim: claim.clone() }).await;
+    }
+
     /// Records the command's result, after which the supervisor is free to forget it (P16). The entry also marks the
     /// start of a commit (P19). After a crash no step is allowed to continue in the container, because that commit
     /// might still be running.

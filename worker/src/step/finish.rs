@@ -102,6 +102,7 @@ fn finished(task: &Task, end: End, output: Offsets, parked: bool) -> Finished {
         outcome,
         cached,
         output,
+        end_unknown: task.spool.end_unknown,
         may_be_exchanged: task.job.may_exchange && snapshot.as_ref().is_some_and(SnapshotId::is_cached),
         snapshot,
         snapshot_bytes,

@@ -55,10 +55,11 @@ async fn run<E: Engine>(
     delivered: Instant,
     mut slot: Option<OwnedSemaphorePermit>,
 ) {
-    let Found { spool, taken, image, room, inherited_reports, state } = found;
+    let Found { spool, end_unknown, taken, image, room, inherited_reports, state } = found;
     let fence = context.fence(&attempt.claim);
     match open_spool(context, &job, &attempt, spool).await {
-        Ok(spool) => {
+        Ok(mut spool) => {
+            spool.end_unknown = end_unknown;
             // An attempt that continues after a restart of the worker always has a supervisor. For a new attempt, wait
             // until the Engine has detected whether supervisors work.
             let supervised = !matches!(state, FoundState::Nothing) || context.supervised().await;
@@ -99,7 +100,8 @@ async fn run<E: Engine>(
             // P10: remove the container, which an attempt that was adopted after a restart might already have.
             exclusive::remove(context, &job, &Workspace::container_of(&fence, taken.as_deref())).await;
             let outcome = Outcome::infra(InfraStage::Prepare, format!("the worker's disk: {error}"));
-            let finished = Finished { claim: attempt.claim.clone(), result: AttemptResult::bare(outcome) };
+            let result = AttemptResult { end_unknown, ..AttemptResult::bare(outcome) };
+            let finished = Finished { claim: attempt.claim.clone(), result };
             report(context, &attempt, finished, None).await;
         }
     }
@@ -147,10 +149,6 @@ async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: Found
             task.observed = observed.map(|it| *it).unwrap_or_default();
             task.set_run_time(Duration::from_millis(exec_ms));
             End { usage: usage.map(Box::new), ..End::of(outcome) }
-        }
-        // The log gets no note. At an offset that the coordinator has passed, only a part of it would be stored (P14).
-        FoundState::HostRestarted(reason) => {
-            return End { may_still_run: task.job.spec.exclusive, ..End::infra(InfraStage::Exec, reason) };
         }
         FoundState::Lost(reason) => {
             let end = End::infra(InfraStage::Exec, reason);

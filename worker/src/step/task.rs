@@ -78,6 +78,8 @@ pub(crate) struct Task {
 pub(crate) struct Found {
     /// The end of the attempt's spool, if a spool may exist.
     pub(crate) spool: Option<Position>,
+    /// The host was restarted, so the spool may have lost its end.
+    pub(crate) end_unknown: bool,
     /// The parent's container, if the attempt took it.
     pub(crate) taken: Option<Box<ParkedContainer>>,
     /// The image that the attempt's files come from, if the record has it.
@@ -108,8 +110,6 @@ pub(crate) enum FoundState {
     Result(CommandResult),
     /// The attempt's container did not survive the restart, or cannot be used.
     Lost(InfraReason),
-    /// The host was restarted while the attempt ran. Its spool may lack output that the coordinator has stored.
-    HostRestarted(InfraReason),
 }
 
 /// How an attempt ended, and what to do with its files.

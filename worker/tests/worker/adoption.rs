@@ -293,3 +293,28 @@ async fn p10_a_finished_step_is_not_run_again() {
     assert_eq!(fleet.engine.calls("start"), 1);
     worker.stop().await;
 }
+
+/// The command has ended, but its spool was not synced. The second restart comes without a reboot.
+#[tokio::test]
+async fn p14_the_end_of_a_log_is_unknown_after_a_reboot_even_if_the_worker_restarts_again() {
+    let mut fleet = Fleet::new().await;
+    let (mut worker, _) = fleet.started().await;
+    let job = Job { handover: Handover::Snapshot, ..fleet.job("a", "echo one") };
+    let mut commit = fleet.engine.hold("commit");
+    fleet.dispatch(&job).await;
+    for is_reboot in [true, false] {
+        commit.reached().await;
+        worker.crash().await;
+        drop(commit);
+        commit = fleet.engine.hold("commit");
+        if is_reboot {
+            std::fs::write(fleet.state().join("boot.json"), r#""an earlier boot""#).unwrap();
+        }
+        (worker, _) = fleet.started().await;
+    }
+    drop(commit);
+    let result = fleet.finished_of(&claim(&job)).await.result;
+    assert!(matches!(result.outcome, Outcome::Infra { .. }), "its files are gone, but it is {}", result.outcome);
+    assert_eq!((result.end_unknown, result.output), (true, Offsets { stdout: 4, stderr: 0 }));
+    worker.stop().await;
+}

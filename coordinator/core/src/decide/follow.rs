@@ -188,10 +188,10 @@ impl Core {
         if attempt.follows.is_none() || attempt.end.is_none() || attempt.log.is_some() {
             return;
         }
-        let gap = match attempt.result().map(|result| super::logs::missing(result.output, stored)) {
-            Some(missing) if missing.total() > 0 => LogGap::Bytes { missing },
-            None if !whole => LogGap::EndUnknown,
-            Some(_) | None => LogGap::None,
+        let gap = match attempt.result() {
+            Some(result) => super::logs::gap_of(result, stored),
+            None if whole => LogGap::None,
+            None => LogGap::EndUnknown,
         };
         self.close_log(key, gap, now, out);
     }

@@ -51,14 +51,14 @@ impl Core {
     /// then allowed to delete its local copy of the output.
     pub(super) fn close_complete_log(&mut self, key: AttemptKey, now: Millis, out: &mut Decision) {
         let attempt = self.state.attempt(key);
-        let Some(End::Finished(AttemptResult { output, .. })) = &attempt.end else { return };
+        let Some(End::Finished(result)) = &attempt.end else { return };
         let Some(owner) = attempt.owner.clone().filter(|_| attempt.log.is_none()) else { return };
         let stored = self.fleet.logs.offsets(key);
-        if stored.stdout < output.stdout || stored.stderr < output.stderr {
+        if missing(result.output, stored).total() > 0 {
             return;
         }
-        // More is stored than the worker knows of, if a power cut has taken the end of its spool.
-        let gap = if stored == *output { LogGap::None } else { LogGap::EndUnknown };
+        // A worker before 0.5.0 does not say that its spool has lost its end. It shows only if more is stored.
+        let gap = if stored == result.output { gap_of(result, stored) } else { LogGap::EndUnknown };
         self.close_log(key, gap, now, out);
         if self.state.workers[&owner].alive {
             self.tell(&owner, Control::Settled { claim: self.state.attempt_id(key) }, out);
@@ -72,9 +72,7 @@ impl Core {
             return;
         }
         let gap = match &attempt.end {
-            Some(End::Finished(AttemptResult { output, .. })) => {
-                LogGap::Bytes { missing: missing(*output, self.fleet.logs.offsets(key)) }
-            }
+            Some(End::Finished(result)) => gap_of(result, self.fleet.logs.offsets(key)),
             Some(_) => LogGap::EndUnknown,
             None => return,
         };
@@ -116,7 +114,16 @@ impl Core {
     }
 }
 
+/// What the log of a finished attempt lacks if no more than `stored` arrives.
+pub(super) fn gap_of(result: &AttemptResult, stored: Offsets) -> LogGap {
+    match missing(result.output, stored) {
+        _ if result.end_unknown => LogGap::EndUnknown,
+        missing if missing.total() > 0 => LogGap::Bytes { missing },
+        _ => LogGap::None,
+    }
+}
+
 /// The number of bytes of stdout and stderr that have not been stored yet.
-pub(super) fn missing(output: Offsets, stored: Offsets) -> Offsets {
+fn missing(output: Offsets, stored: Offsets) -> Offsets {
     Offsets { stdout: output.stdout.saturating_sub(stored.stdout), stderr: output.stderr.saturating_sub(stored.stderr) }
 }

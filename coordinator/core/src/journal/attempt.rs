@@ -128,6 +128,6 @@ pub enum LogGap {
         /// The number of missing bytes in each stream.
         missing: Offsets,
     },
-    /// Unknown: the worker was lost before it reported `finished`, or it has lost output that it had sent.
+    /// Unknown: the worker was lost before it reported `finished`, or its host was restarted during the attempt.
     EndUnknown,
 }

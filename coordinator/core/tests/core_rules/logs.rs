@@ -114,6 +114,17 @@ fn p14_the_end_of_a_log_is_unknown_if_its_worker_reports_less_than_is_stored() {
 }
 
 #[test]
+fn p14_the_end_of_a_log_is_unknown_if_its_worker_says_so() {
+    let (mut core, run, s) = with_claimed_attempt();
+    let mut finished = finished_with_output(&s, Outcome::Passed, 10);
+    finished.result.end_unknown = true;
+    assert_eq!(gap(&core.event("a", Event::Finished(finished)).entries), None, "the worker still has ten bytes");
+    let closed = core.input(&Input::Stored { claim: s, offsets: stdout(10) });
+    assert_eq!(gap(&closed.entries), Some(LogGap::EndUnknown));
+    assert_eq!(core.run_view(run).unwrap().steps[0].attempts[0].output, None);
+}
+
+#[test]
 fn p14_a_log_is_closed_with_its_gap_if_the_worker_no_longer_has_the_spool() {
     let (mut core, ..) = with_incomplete_log();
     assert_eq!(gap(&core.heartbeat("a", Vec::new()).entries), Some(LogGap::Bytes { missing: stdout(10) }));
