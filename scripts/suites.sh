@@ -38,7 +38,6 @@ shared hosts       test-hosts
 shared forge       test-forge
 shared chaos       test-chaos
 shared init        test-init
-shared long        test-long
 shared platforms   test-platforms
 shared sim         test-sim
 shared docker      test-docker
@@ -58,6 +57,7 @@ shared oldest-sdk  test-oldest-sdk
 shared interpreter test-interpreter
 shared cluster     test-cluster
 shared dockerfiles test-dockerfiles
+last   long        test-long
 last   kernel      test-kernel
 END
 }

@@ -5,9 +5,7 @@
 //! fault ([`broker`], [`packets`], [`processes`]), proves that it took effect, and counts what it cost. [`table`]
 //! prints the counts. [`report`] keeps the last result of every test for the [`page`] in `docs/`.
 //!
-//! The quick rows count as long tests, so they run with `--ignored` or `--include-ignored`, as in `make test-long`.
-//! `LONGSHORE_CHAOS_ROWS` selects others: `all`, `list`, or names with commas between. Arguments work as for any test:
-//! a row's name must contain one of the words.
+//! `LONGSHORE_CHAOS_ROWS` selects the rows: `all`, `list`, or names with commas between.
 
 mod agents;
 mod broker;
@@ -31,58 +29,32 @@ use crate::table::Entry;
 use crate::testbed::Testbed;
 
 fn main() -> ExitCode {
-    let selected = std::env::var("LONGSHORE_CHAOS_ROWS").unwrap_or_default();
-    // Most options are for the usual test harness, `--nocapture` for example.
-    let (options, words): (Vec<String>, Vec<String>) = std::env::args().skip(1).partition(|arg| arg.starts_with('-'));
-    let has = |option: &str| options.iter().any(|given| given == option);
-    // List the tests in the format that nextest expects. All are ignored, so the list is the same with `--ignored`.
-    if has("--list") {
-        ROWS.iter().filter(|row| row.quick).for_each(|row| println!("{}: test", row.name));
+    let Ok(selected) = std::env::var("LONGSHORE_CHAOS_ROWS") else {
+        eprintln!("chaos: `make test-chaos` runs these rows");
         return ExitCode::SUCCESS;
-    }
+    };
     if selected == "list" {
         for row in ROWS {
-            println!("{:<24} {}{}", row.name, row.fault, if row.quick { " (quick)" } else { "" });
+            println!("{:<24} {}", row.name, row.fault);
         }
         return ExitCode::SUCCESS;
     }
-    if selected.is_empty() && !has("--ignored") && !has("--include-ignored") {
-        eprintln!("chaos: ignored, long: faults on a real fleet");
-        return ExitCode::SUCCESS;
+    let selects = |word: &str, row: &Row| word == row.name || word == "all";
+    if let Some(unknown) = selected.split(',').find(|word| !ROWS.iter().any(|row| selects(word, row))) {
+        eprintln!("chaos: there is no row {unknown}; `scripts/chaos.sh --list` lists them");
+        return ExitCode::from(2);
     }
-    match select(&selected, &words, has("--exact")) {
-        Ok(rows) => run(&rows, !selected.is_empty()),
-        Err(unknown) => {
-            eprintln!("chaos: there is no row {unknown}; `scripts/chaos.sh --list` lists them");
-            ExitCode::from(2)
-        }
-    }
-}
-
-/// Returns the selected tests in the table's order. An unknown name is returned as the error.
-fn select(selected: &str, words: &[String], exact: bool) -> Result<Vec<&'static Row>, String> {
-    let names: Vec<&str> = selected.split(',').filter(|name| !name.is_empty()).collect();
-    if let Some(unknown) = names.iter().find(|name| **name != "all" && ROWS.iter().all(|row| row.name != **name)) {
-        return Err((*unknown).to_owned());
-    }
-    let named = |row: &&Row| match names[..] {
-        [] => row.quick,
-        ["all"] => true,
-        _ => names.contains(&row.name),
-    };
-    let is_in = |row: &Row, word: &str| if exact { row.name == word } else { row.name.contains(word) };
-    let matches = |row: &&Row| words.is_empty() || words.iter().any(|word| is_in(row, word));
-    Ok(ROWS.iter().filter(named).filter(matches).collect())
+    run(&ROWS.iter().filter(|row| selected.split(',').any(|word| selects(word, row))).collect::<Vec<_>>())
 }
 
 /// Runs the tests. With `RENEW` set, their results go into the report.
-fn run(rows: &[&'static Row], has_own_services: bool) -> ExitCode {
+fn run(rows: &[&'static Row]) -> ExitCode {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let began = Instant::now();
     let mut entries = Vec::new();
     for (number, row) in (1..).zip(rows) {
         eprintln!("[{number}/{}] {}: {}", rows.len(), row.name, row.fault);
-        let testbed = if has_own_services { Testbed::find() } else { Testbed::beside_other_tests() };
+        let testbed = Testbed::find();
         // Run each test in its own task, so that a panic fails only that test.
         let result = runtime.block_on(async { tokio::spawn((row.run)(testbed)).await });
         let entry = Entry::new(row, result);
@@ -94,7 +66,7 @@ fn run(rows: &[&'static Row], has_own_services: bool) -> ExitCode {
     }
     println!("\n{}", table::table(&entries));
     let failed = entries.iter().filter(|entry| entry.failure.is_some()).count();
-    if has_own_services && std::env::var_os("RENEW").is_some_and(|it| !it.is_empty()) {
+    if std::env::var_os("RENEW").is_some_and(|it| !it.is_empty()) {
         let mut report = Report::read();
         report.add(&entries);
         if let Some(complete) = report.complete() {

@@ -30,7 +30,7 @@ struct Rule {
 impl PacketLoss {
     /// Drops packets between the broker and the worker beside Engine 1 or 2, in the Engine's network namespace.
     pub(crate) fn of_worker(testbed: &Testbed, engine: u8, direction: Direction) -> Self {
-        let network = testbed.engine_network(engine).expect("packets are only dropped by `make test-chaos`");
+        let network = testbed.engine_network(engine);
         let port = testbed.amqp_port();
         let to = ["--dport", &port];
         let from = ["--sport", &port];
@@ -39,7 +39,6 @@ impl PacketLoss {
 
     /// Drops packets between the broker and the coordinator. Both use the loopback interface, and the workers do not.
     pub(crate) fn of_coordinator(testbed: &Testbed, direction: Direction) -> Self {
-        assert!(testbed.engine_network(1).is_some(), "packets are only dropped by `make test-chaos`");
         let port = testbed.amqp_port();
         let loopback = ["-i", "lo"];
         let to = [&loopback[..], &["--dport", &port]].concat();

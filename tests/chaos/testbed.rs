@@ -14,11 +14,8 @@ pub(crate) struct Testbed {
     dir: PathBuf,
     /// RabbitMQ's address.
     pub(crate) amqp: String,
-    /// The virtual host in RabbitMQ's address.
-    pub(crate) vhost: String,
-    /// The first two octets of the IP addresses on the veth links to the Docker Engines' network namespaces. `None` in
-    /// `make test-long`, which drops no packets.
-    links: Option<String>,
+    /// The first two octets of the IP addresses on the veth links to the Docker Engines' network namespaces.
+    links: String,
     /// Set if the test also runs sandboxes.
     pub(crate) agents: Option<Streams>,
 }
@@ -37,8 +34,7 @@ impl Testbed {
         Self {
             dir: services::dir(),
             amqp: services::env("LONGSHORE_TEST_AMQP"),
-            vhost: "/".to_owned(),
-            links: std::env::var("LONGSHORE_CHAOS_CABLES").ok(),
+            links: std::env::var("LONGSHORE_CHAOS_CABLES").expect("scripts/chaos.sh starts this program"),
             agents: None,
         }
     }
@@ -46,16 +42,6 @@ impl Testbed {
     /// Makes the test run commands in sandboxes from its start to its end.
     pub(crate) fn with_agents(self, streams: Streams) -> Self {
         Self { agents: Some(streams), ..self }
-    }
-
-    /// A testbed that shares the services with other tests. It uses a new virtual host, because listing all of their
-    /// queues would take a minute.
-    pub(crate) fn beside_other_tests() -> Self {
-        let shared = Self::find();
-        let vhost = uuid::Uuid::new_v4().simple().to_string();
-        shared.rabbitmqctl(&["add_vhost", &vhost]);
-        shared.rabbitmqctl(&["set_permissions", "--vhost", &vhost, "guest", ".*", ".*", ".*"]);
-        Self { amqp: format!("{}/{vhost}", shared.amqp.trim_end_matches('/')), vhost, ..shared }
     }
 
     /// Reads the current value of one of the services' variables. Values such as process ids change during a test.
@@ -95,12 +81,12 @@ impl Testbed {
         self.amqp.rsplit(':').next().and_then(|rest| rest.split('/').next()).expect("an address has a port").to_owned()
     }
 
-    /// The network namespace of Engine 1 or 2, if there is a link to it.
-    pub(crate) fn engine_network(&self, engine: u8) -> Option<EngineNetwork> {
-        let links = self.links.as_ref()?;
+    /// The network namespace of Engine 1 or 2.
+    pub(crate) fn engine_network(&self, engine: u8) -> EngineNetwork {
+        let links = &self.links;
         let namespace = PathBuf::from(format!("/run/netns/longshore-{}-{engine}", self.env("LONGSHORE_TEST_MARK")));
         let gateway = format!("{links}.{engine}.1");
         let amqp = format!("amqp://guest:guest@{gateway}:{}", self.amqp_port());
-        Some(EngineNetwork { namespace, gateway, amqp })
+        EngineNetwork { namespace, gateway, amqp }
     }
 }

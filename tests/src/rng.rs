@@ -10,13 +10,19 @@ impl Rng {
         Self(seed)
     }
 
-    /// The seed in `LONGSHORE_SEED`, else a new one. Prints it, so that a failure can be repeated.
+    /// The seed in `SEED`, else a new one. Prints it, so that a failure can be repeated.
     pub fn seed() -> u64 {
-        let given = std::env::var("LONGSHORE_SEED").ok().map(|text| text.parse().expect("LONGSHORE_SEED is a number"));
+        let given = std::env::var("SEED").ok().map(|text| text.parse().expect("SEED is a number"));
         let (high, low) = uuid::Uuid::new_v4().as_u64_pair();
         let seed = given.unwrap_or(high ^ low);
-        println!("LONGSHORE_SEED={seed}");
+        println!("SEED={seed}");
         seed
+    }
+
+    /// The seeds of a test's cases: the one in `SEED`, else `count` new ones for each unit of `SCALE`.
+    pub fn seeds(count: usize) -> impl Iterator<Item = u64> {
+        let scale = std::env::var("SCALE").map_or(1, |text| text.parse().expect("SCALE is a number"));
+        (Self::seed()..).take(if std::env::var_os("SEED").is_some() { 1 } else { count * scale })
     }
 
     /// Any number.

@@ -376,11 +376,11 @@ async fn p21_a_standby_takes_over_when_the_epoch_lapses() {
 /// A seed chooses when the coordinator is killed. Each step still settles exactly once.
 #[tokio::test]
 async fn a_run_settles_although_its_coordinator_is_killed_repeatedly() {
-    let seed = std::env::var("LONGSHORE_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(|| {
+    let seed = std::env::var("SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(|| {
         let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
         u64::from(now.subsec_nanos())
     });
-    println!("LONGSHORE_SEED={seed}");
+    println!("SEED={seed}");
     let mut random = seed;
     let mut chance = move |of: u64| {
         // One step of SplitMix64 is random enough.

@@ -21,8 +21,6 @@ pub(crate) struct Row {
     pub(crate) name: &'static str,
     /// The fault in words, for the table.
     pub(crate) fault: &'static str,
-    /// Whether `make test-long` runs this test. Such a test drops no packets and stops no service that other tests use.
-    pub(crate) quick: bool,
     pub(crate) retries: Retries,
     /// The promised maximum of seconds to recover.
     pub(crate) limit_secs: Option<f64>,
@@ -68,8 +66,7 @@ pub(crate) const ROWS: &[Row] = &[
     .within(LOST_WORKER),
     row("restart-worker", "kill -9 of a worker, started again at once", Retries::Never, |testbed| {
         Box::pin(worker::restart(testbed))
-    })
-    .quick(),
+    }),
     row("stop-worker-short", "SIGSTOP of a worker for half of its lease", Retries::Never, |testbed| {
         Box::pin(worker::stop_short(testbed))
     }),
@@ -78,15 +75,13 @@ pub(crate) const ROWS: &[Row] = &[
         "SIGSTOP of a worker until its lease has ended, then SIGCONT",
         Retries::Always,
         |testbed| Box::pin(worker::stop_long(testbed)),
-    )
-    .quick(),
+    ),
     row("kill-coordinator", "kill -9 of the coordinator, started again", Retries::Never, |testbed| {
         Box::pin(coordinator::kill(testbed))
     }),
     row("stop-coordinator", "SIGSTOP of the coordinator for longer than the lease", Retries::Never, |testbed| {
         Box::pin(coordinator::stop(testbed))
-    })
-    .quick(),
+    }),
     row(
         "kill-in-transfer",
         "kill -9 of the coordinator during a push, then of the worker that fetches; both started again",
@@ -189,8 +184,7 @@ pub(crate) const ROWS: &[Row] = &[
     }),
     row("drain-worker", "SIGTERM of a worker with long steps, then a second SIGTERM", Retries::Always, |testbed| {
         Box::pin(leave::drain(testbed))
-    })
-    .quick(),
+    }),
     row(
         "rolling-restart",
         "every worker terminated and started again, one after another",
@@ -219,15 +213,10 @@ const fn row(
     retries: Retries,
     run: fn(Testbed) -> BoxFuture<'static, Counts>,
 ) -> Row {
-    Row { name, fault, quick: false, retries, limit_secs: None, run }
+    Row { name, fault, retries, limit_secs: None, run }
 }
 
 impl Row {
-    const fn quick(mut self) -> Self {
-        self.quick = true;
-        self
-    }
-
     const fn within(mut self, limit_secs: Option<f64>) -> Self {
         self.limit_secs = limit_secs;
         self

@@ -56,14 +56,7 @@ impl Scenario {
     async fn until_queues_are_empty(&self) {
         let prefix = format!("{}.", self.fleet.prefix());
         let full = || {
-            let list = self.testbed.rabbitmqctl(&[
-                "list_queues",
-                "--vhost",
-                &self.testbed.vhost,
-                "--silent",
-                "name",
-                "messages",
-            ]);
+            let list = self.testbed.rabbitmqctl(&["list_queues", "--silent", "name", "messages"]);
             let ours = list.lines().filter(|line| line.starts_with(&prefix) && !line.contains(".heartbeats."));
             ours.filter(|line| !line.ends_with("\t0")).map(str::to_owned).collect::<Vec<_>>()
         };

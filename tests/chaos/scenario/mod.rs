@@ -79,7 +79,7 @@ impl Scenario {
     pub(crate) async fn start_idle(testbed: Testbed, mut fleet: Fleet) -> Self {
         let mut proxies = BTreeMap::new();
         for (name, engine) in WORKERS.into_iter().zip(1..) {
-            let host = testbed.engine_network(engine).map_or_else(|| "127.0.0.1".to_owned(), |network| network.gateway);
+            let host = testbed.engine_network(engine).gateway;
             let proxy = Proxy::start_on(&host, fleet.address()).await;
             fleet.route(name, &proxy);
             proxies.insert(name, proxy);
@@ -105,14 +105,13 @@ impl Scenario {
         }
     }
 
-    /// Describes a fleet with a worker beside each Engine, in the Engine's network namespace if there is one.
+    /// Describes a fleet with a worker beside each Engine, in the Engine's network namespace.
     pub(crate) fn fleet(testbed: &Testbed, lease_secs: u32, args: &[&str]) -> FleetBuilder {
         let mut fleet = Fleet::new().amqp(&testbed.amqp).lease_secs(lease_secs);
         for (name, engine) in WORKERS.into_iter().zip(1..) {
             fleet = fleet.worker_at(name, &testbed.engine(engine), SLOTS).args(args);
-            if let Some(network) = testbed.engine_network(engine) {
-                fleet = fleet.in_namespace(network.namespace).worker_amqp(&network.amqp);
-            }
+            let network = testbed.engine_network(engine);
+            fleet = fleet.in_namespace(network.namespace).worker_amqp(&network.amqp);
         }
         fleet
     }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::chain::{ACTIONS, path, settings};
 use super::{containers, first_difference};
 
-/// How many random pipelines are tried, unless `LONGSHORE_FORKS` says otherwise.
+/// How many random pipelines are tried.
 const FORKS: usize = 4;
 const CHILDREN: usize = 12;
 
@@ -37,10 +37,8 @@ fn directory(rng: &mut Rng) -> &'static str {
 async fn random_forks_have_the_same_files_and_output_in_shared_and_in_new_containers() {
     let sharing = Fleet::new().worker("one", 1).start().await;
     let separate = Fleet::new().worker("one", 1).args(&["--parked", "0"]).start().await;
-    let repeated = std::env::var_os("LONGSHORE_SEED").is_some();
-    let forks = std::env::var("LONGSHORE_FORKS").map_or(FORKS, |text| text.parse().expect("a number"));
     let mut reused = 0;
-    for seed in (Rng::seed()..).take(if repeated { 1 } else { forks }) {
+    for seed in Rng::seeds(FORKS) {
         let mut rng = Rng::new(seed);
         let image = actor::image(sharing.engine_of("one"), *rng.pick(&[Flavour::Plain, Flavour::Volume]));
         let pipeline = pipeline(&image, &mut rng);
@@ -50,7 +48,7 @@ async fn random_forks_have_the_same_files_and_output_in_shared_and_in_new_contai
         assert_eq!(containers(&new.settles(RunOutcome::Passed).await).len(), CHILDREN + 2);
         for step in (0..CHILDREN).map(|n| format!("c{n}")) {
             if let Some(difference) = first_difference(&sharing, &shared.log(&step).await, &new.log(&step).await) {
-                panic!("LONGSHORE_SEED={seed}, step {step}: {difference}\n{pipeline}");
+                panic!("SEED={seed}, step {step}: {difference}\n{pipeline}");
             }
         }
         println!("fork {seed}: {CHILDREN} children in {used} containers");

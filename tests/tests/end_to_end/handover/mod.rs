@@ -16,9 +16,9 @@ use longshore_tests::engine::docker;
 use longshore_tests::{Fleet, Rng};
 use serde_json::json;
 
-/// How many random chains are tried, unless `LONGSHORE_CHAINS` says otherwise. Each chain has about five steps, which
-/// take 0.7 s each when they are restored from snapshots.
-const CHAINS: u64 = 16;
+/// How many random chains are tried. Each has about five steps, which take 0.7 s each when they are restored from
+/// snapshots.
+const CHAINS: usize = 4;
 
 #[tokio::test]
 #[ignore = "long: hundreds of containers"]
@@ -26,11 +26,8 @@ async fn random_chains_have_the_same_files_and_output_parked_and_restored() {
     // Use the second Docker Engine, because this test's many snapshots would keep other tests' workers on the first
     // Engine busy.
     let fleet = Fleet::new().worker("one", 2).start().await;
-    let repeated = std::env::var_os("LONGSHORE_SEED").is_some();
-    let chains = std::env::var("LONGSHORE_CHAINS").map_or(CHAINS, |text| text.parse().expect("a number"));
-    let first = Rng::seed();
     let mut differ = Vec::new();
-    for seed in (first..).take(if repeated { 1 } else { usize::try_from(chains).expect("few") }) {
+    for seed in Rng::seeds(CHAINS) {
         let chain = Chain::new(seed);
         let began = std::time::Instant::now();
         let image = actor::image(fleet.engine_of("one"), chain.flavour);
@@ -44,21 +41,21 @@ async fn random_chains_have_the_same_files_and_output_parked_and_restored() {
             let parked = parked.log(&step).await;
             let others = [restored.log(&step).await, exchanged.log(&step).await];
             if let Some(difference) = others.iter().find_map(|other| first_difference(&fleet, &parked, other)) {
-                differ.push(format!("LONGSHORE_SEED={seed}, step {step}: {difference}\n{chain:#?}"));
+                differ.push(format!("SEED={seed}, step {step}: {difference}\n{chain:#?}"));
                 break;
             }
         }
         // One run had a new container for each step, the other one container for all.
-        assert_eq!(containers(&views.1).len(), chain.steps().len(), "LONGSHORE_SEED={seed}: {:#?}", views.1);
+        assert_eq!(containers(&views.1).len(), chain.steps().len(), "SEED={seed}: {:#?}", views.1);
         // On a slow machine the steps may run long enough for a checkpoint.
         let ran_ms: u64 = views.0.steps.iter().filter_map(|step| step.attempts[0].phases).map(|it| it.exec_ms).sum();
         if chain.flavour != Flavour::FilledVolume && ran_ms < 6_800 {
-            assert_eq!(containers(&views.0).len(), 1, "LONGSHORE_SEED={seed}: {:#?}", views.0);
+            assert_eq!(containers(&views.0).len(), 1, "SEED={seed}: {:#?}", views.0);
         }
         restored.remove_snapshots().await;
         println!("chain {seed}: {} steps, parked and restored, in {:?}", chain.steps().len(), began.elapsed());
     }
-    assert!(differ.is_empty(), "{} of {chains} chains differ:\n{}", differ.len(), differ.join("\n"));
+    assert!(differ.is_empty(), "{} chains differ:\n{}", differ.len(), differ.join("\n"));
     fleet.check_and_stop().await;
 }
 

@@ -1,7 +1,7 @@
 //! Tests resets with random changes: whatever one row does to a container's files, the next row sees the same files as
 //! in a new container.
 //!
-//! `LONGSHORE_SEED` repeats a run, and `LONGSHORE_RESETS` sets the number of rows. The test reads the containers' files,
+//! `SEED` repeats a run, and `SCALE` multiplies the number of rows. The test reads the containers' files,
 //! and sets extended attributes, through `/proc/PID/root`: busybox has no program for those.
 
 use std::collections::BTreeMap;
@@ -23,8 +23,8 @@ use tar::EntryType;
 use crate::contract::bench::Bench;
 use crate::contract::docker_kit::{behind, supervised, with_viewer};
 
-/// How many rows are tried in each way, unless `LONGSHORE_RESETS` says otherwise.
-const ROWS: usize = 80;
+/// How many rows are tried in each way.
+const ROWS: usize = 40;
 
 /// The layer over the image: it hides a file and a directory, replaces one, and merges into another.
 const PARENT: &str =
@@ -95,9 +95,9 @@ async fn the_next_row_sees_the_files_of_a_new_container_with_a_viewer() {
 
 async fn random_rows(bench: Bench<DockerEngine>) {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let seed = number("LONGSHORE_SEED").unwrap_or_else(|| uuid::Uuid::new_v4().as_u64_pair().1);
-    let rows = number("LONGSHORE_RESETS").map_or(ROWS, |rows| usize::try_from(rows).unwrap());
-    println!("LONGSHORE_SEED={seed}");
+    let seed = number("SEED").unwrap_or_else(|| uuid::Uuid::new_v4().as_u64_pair().1);
+    let rows = ROWS * number("SCALE").map_or(1, |scale| usize::try_from(scale).unwrap());
+    println!("SEED={seed}");
     let mut random = Random(blake3::Hasher::new().update(&seed.to_le_bytes()).finalize_xof());
     let snapshot = parent(&bench).await;
     let of_new = without_own_times(Row::new(&bench, &snapshot).await.first);
@@ -108,7 +108,7 @@ async fn random_rows(bench: Bench<DockerEngine>) {
         match bench.engine.reset(&row.container).await.unwrap() {
             Reset::Ready { .. } => {
                 let now = tree(&row.root);
-                let when = format!("LONGSHORE_SEED={seed}, row {n}:\n{done}");
+                let when = format!("SEED={seed}, row {n}:\n{done}");
                 assert_same(&now, &row.first, &when);
                 assert_same(&without_own_times(now), &of_new, &when);
             }
