@@ -33,6 +33,7 @@ pub(super) fn is_certain(text: &str, instructions: &[Instruction], args: &Args, 
         && !reading.has_unknown
         && instructions.iter().all(is_understood)
         && Grammar::ALL.into_iter().all(|grammar| agrees(&split(text, grammar), args, reading))
+        && names_only_used_images(instructions, args, reading)
 }
 
 fn is_own_frontend(image: &str) -> bool {
@@ -65,6 +66,15 @@ fn agrees(instructions: &[Instruction], args: &Args, expected: &Reading<'_>) -> 
             let actual = Reading::of(instructions, args, Some(architecture), rules);
             !actual.has_unknown && images_on(&actual, architecture).is_subset(&expected)
         })
+    })
+}
+
+/// Whether the newest version uses each image of `reading`. A condition on a variable that is derived from the platform
+/// can give a name that exists only while the platform is open.
+fn names_only_used_images(instructions: &[Instruction], args: &Args, reading: &Reading<'_>) -> bool {
+    ARCHITECTURES.into_iter().all(|architecture| {
+        let actual = Reading::of(instructions, args, Some(architecture), Expansion::Newest);
+        images_on(reading, architecture).is_subset(&images_on(&actual, architecture))
     })
 }
 

@@ -130,6 +130,7 @@ fn what_is_not_understood_is_uncertain() {
         "ARG HTTP_PROXY\nFROM ${HTTP_PROXY:+mirror/}x",
         "FROM x AS on-arm64\nFROM on-$TARGETARCH",
         "ARG A=a-$TARGETARCH\nFROM x:${A%64}",
+        "ARG A=${BUILDARCH:+}\nFROM x:t${A:+-unused}\nFROM x:t",
         // Older versions use `x:latest`.
         "ARG A=1.2\nARG B=${A%.*}\nFROM x:${B:-latest}",
         "ARG A=1\nARG A\nFROM x:${A:-latest}",
