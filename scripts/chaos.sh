@@ -44,7 +44,7 @@ inside() {
     at_exit stop
     ip link set lo up
     say "starting RabbitMQ, Postgres and two Docker Engines in $services"
-    export GOGC=100 # Docker as users have it
+    if [ "$RENEW" ]; then export GOGC=100; fi # Docker as users have it
     "$root/scripts/services.sh" up "$services" --only rabbitmq,postgres,docker-1,docker-2 --reachable --while $$ 8>&-
     load_env "$services/env"
     for n in 1 2; do

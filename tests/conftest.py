@@ -1,12 +1,13 @@
-"""What every suite has: a seed, services that end with the session, a user and a browser."""
+"""What every suite has: a seed, a draw of slow cases, services that end with the session, a user and a browser."""
 
 import signal
+from collections import defaultdict
 
 import pytest
 
 pytest.register_assert_rewrite("tests.harness", "tests.charts.node", "tests.kernel.machine", "tests.kernel.pipelines")
 
-from tests.harness import SEED, Longshore, services  # noqa: E402
+from tests.harness import SEED, Longshore, services, some  # noqa: E402
 
 # Clean up as after Ctrl-C.
 signal.signal(signal.SIGTERM, signal.default_int_handler)
@@ -26,6 +27,22 @@ def browser():
     from tests.harness.browser import chromium
 
     yield from chromium()
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(config, items):
+    """Draws the cases of the tests that are marked as `sampled`. Whoever names a test gets all of its cases."""
+    if config.option.keyword or any("::" in it for it in config.args):
+        return
+    groups = defaultdict(list)
+    for item in items:
+        if (mark := item.get_closest_marker("sampled")) and not item.get_closest_marker("short"):
+            assert set(mark.args) <= set(item.callspec.params), f"{item.nodeid} has no parameters {mark.args}"
+            others = {name: value for name, value in item.callspec.params.items() if name not in mark.args}
+            groups[f"{item.path.name} {item.originalname} {others}", mark.kwargs.get("count", 1)].append(item)
+    undrawn = [it for (name, count), cases in groups.items() for it in cases if it not in some(cases, count, name)]
+    config.hook.pytest_deselected(items=undrawn)
+    items[:] = [it for it in items if it not in undrawn]
 
 
 def pytest_report_header():

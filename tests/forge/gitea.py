@@ -57,7 +57,8 @@ class Gitea:
         )
         for path in [self.home, *self.home.iterdir()]:
             os.chown(path, NOBODY, NOBODY)
-        env = {"PATH": "/usr/bin:/bin", "HOME": str(self.home), "USER": "nobody"}
+        # Each push starts Gitea's program three times, as hooks. A higher GOGC saves a third of their CPU time.
+        env = {"PATH": "/usr/bin:/bin", "HOME": str(self.home), "USER": "nobody", "GOGC": "400"}
         self.how = {"env": env, "cwd": self.home, "user": NOBODY, "group": NOBODY, "extra_groups": []}
         self.command = [self.home / "gitea", "--config", self.home / "app.ini"]
         self.start()

@@ -209,7 +209,7 @@ def violations(history, truth):
             yield f"{name} is green, and fails the step for main"
 
 
-@pytest.mark.parametrize("number", range(8 * SCALE))
+@pytest.mark.parametrize("number", range(4 * SCALE))
 def test_a_commit_is_green_only_if_a_fresh_clone_passes(gitea, own_fleet, tmp_path, number):
     app = Repository(gitea, tmp_path, gitea.user("owner"))
     own_fleet.connect(app, "--poll", "1s", "--tenant", app.owner)

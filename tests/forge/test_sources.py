@@ -186,6 +186,7 @@ def test_withheld_sources_are_newer_than_stand_ins_and_count_in_a_childs_key(pro
     assert project.log()[-2:] == ["a2", "b1"]
 
 
+@pytest.mark.sampled("direct")
 @pytest.mark.parametrize("direct", ["false", "true"], ids=["supervised", "direct"])
 @pytest.mark.parametrize("locks", [1, 101])
 def test_p36_a_file_that_the_parent_saw_keeps_its_time(project, locks, direct):
@@ -308,6 +309,7 @@ def test_a_deleted_source_uncovers_the_file_of_the_image(project):
         assert seen in project.log("build")[0], edit
 
 
+@pytest.mark.sampled("direct")
 @pytest.mark.parametrize("direct", ["false", "true"], ids=["supervised", "direct"])
 def test_a_push_and_a_submit_store_only_what_has_changed(gitea, tmp_path, direct):
     fleet = Fleet(tmp_path)

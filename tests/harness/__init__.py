@@ -14,7 +14,7 @@ import os
 from . import services
 from .certificates import certificate
 from .engines import docker, host_image, image_with_make, shell
-from .machine import ADMIN, AS_ROOT, BINARY, BUSYBOX, CACHE, ROOT, SCALE, SEED, as_root, free_port, one_of
+from .machine import ADMIN, AS_ROOT, BINARY, BUSYBOX, CACHE, ROOT, SCALE, SEED, as_root, free_port, some
 from .user import Ended, Longshore
 from .wait import TIMEOUT_S, until
 
@@ -36,9 +36,9 @@ __all__ = [
     "free_port",
     "host_image",
     "image_with_make",
-    "one_of",
     "services",
     "shell",
+    "some",
     "until",
 ]
 

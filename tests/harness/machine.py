@@ -23,9 +23,10 @@ SEED = int(os.environ.get("SEED") or random.randrange(1 << 32))
 SCALE = int(os.environ.get("SCALE") or 1)
 
 
-def one_of(variants: Sequence[T], case: object) -> Sequence[T]:
-    """The variants with which a slow case runs: one that the seed draws for this case, or all with a larger `SCALE`."""
-    return variants if SCALE > 1 else [random.Random(f"{SEED} {case}").choice(variants)]
+def some(cases: Sequence[T], count: int, purpose: object = "") -> list[T]:
+    """Draws `count` slow cases for each unit of `SCALE`, in their order. Each `purpose` has a draw of its own."""
+    drawn = random.Random(f"{SEED} {purpose}").sample(range(len(cases)), min(count * SCALE, len(cases)))
+    return [cases[index] for index in sorted(drawn)]
 
 
 def as_root(*command: object, stdin: str = "") -> str:

@@ -6,7 +6,7 @@ from functools import partial
 
 import pytest
 
-from tests.harness import ADMIN, BUSYBOX, TIMEOUT_S, as_root, one_of, until
+from tests.harness import ADMIN, BUSYBOX, TIMEOUT_S, as_root, until
 
 from .disks import NOT_ROOT, own_host
 from .holding_proxy import LOAD, HoldingProxy, StallingProxy
@@ -14,7 +14,6 @@ from .holding_proxy import LOAD, HoldingProxy, StallingProxy
 STORES = ["overlay2", "containerd"]
 CHECK = "seq 400000 | cmp - /numbers; [ ! -e /bin/yes ]"
 NUMBERS_BYTES = 2_688_895
-FAULTS = [(layer, fault) for layer in ("own", "received") for fault in ("worker", "engine", "power", "prune")]
 
 # The Engine has executed the call, and the worker has not got its answer.
 POINTS = {
@@ -66,8 +65,11 @@ def check_host(user, host):
     assert host.sizes(".longshore-placeholder") == []
 
 
-@pytest.mark.parametrize(("layer", "fault", "store"), [(*it, store) for it in FAULTS for store in one_of(STORES, it)])
-def test_a_fault_at_each_point(user, layer, fault, store):
+@pytest.mark.sampled("store")
+@pytest.mark.parametrize("store", STORES)
+@pytest.mark.parametrize("fault", ["worker", "engine", "power", "prune"])
+@pytest.mark.parametrize("layer", ["own", "received"])
+def test_a_fault_at_each_point(user, store, fault, layer):
     keys = {"pool": "sender"} if layer == "received" else {}
     with own_host(user, store) as host, HoldingProxy(host, b"never") as engine, StallingProxy(user, b"never") as blobs:
         start = partial(host.start_worker, "--coordinator", blobs.url, engine=f"unix://{engine.server_address}")
@@ -107,6 +109,7 @@ def test_a_fault_at_each_point(user, layer, fault, store):
         check_host(user, host)
 
 
+@pytest.mark.sampled("store")
 @pytest.mark.parametrize("store", STORES)
 def test_two_workers_share_an_engine_and_one_is_not_root(user, store):
     with own_host(user, store) as host:
@@ -121,6 +124,7 @@ def test_two_workers_share_an_engine_and_one_is_not_root(user, store):
         check_host(user, host)
 
 
+@pytest.mark.sampled("store")
 @pytest.mark.parametrize("store", STORES)
 def test_a_person_gets_an_ordinary_image(user, store):
     with own_host(user, store) as host:
@@ -133,6 +137,7 @@ def test_a_person_gets_an_ordinary_image(user, store):
         check_saved(user, host, above, cached)
 
 
+@pytest.mark.sampled("store")
 @pytest.mark.parametrize("store", STORES)
 def test_a_host_that_commits_gets_ordinary_layers(user, store):
     with own_host(user, store) as host:
@@ -142,6 +147,7 @@ def test_a_host_that_commits_gets_ordinary_layers(user, store):
         assert host.images("longshore/cache") == [it["snapshot"] for it in parents_attempts(user)]
 
 
+@pytest.mark.sampled("store")
 @pytest.mark.parametrize("store", STORES)
 def test_a_person_gets_an_ordinary_image_above_a_received_layer(user, store):
     with own_host(user, store) as host:

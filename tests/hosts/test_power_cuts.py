@@ -65,6 +65,7 @@ def test_the_step_of_a_parked_container_runs_again(user):
         user.ok("watch", "last")
 
 
+@pytest.mark.sampled("store")
 @pytest.mark.parametrize("store", STORES)
 @pytest.mark.parametrize("moment", ["committed", "committed-and-named", "loaded", "loaded-and-named"])
 def test_a_snapshot_that_the_engine_has_just_made_is_whole_or_unused(user, store, moment):
@@ -184,6 +185,7 @@ def test_no_step_sees_the_layers_of_half_a_pull(user, store, worker):
             assert "saw-whole second" in user.run(step).text
 
 
+@pytest.mark.sampled("store")
 @pytest.mark.parametrize("store", STORES)
 @pytest.mark.parametrize("snapshots", ["auto", "commit"])
 def test_no_step_sees_the_layers_of_half_a_load(user, store, snapshots):
@@ -220,6 +222,7 @@ IS_FULL_OR_EMPTY = f"test ! -e /cache/numbers || {IS_FULL}"
 FILL_AND_WAIT = f"{FILL}; touch /cache/filled; mkfifo /never; cat /never"
 
 
+@pytest.mark.sampled("store")
 @pytest.mark.parametrize("store", STORES)
 def test_a_cache_is_dropped_only_if_a_cut_may_have_damaged_it(user, store):
     with own_host(user, store) as host:

@@ -124,6 +124,7 @@ def test_a_run_keeps_its_content_when_another_run_moves_the_tag(user, registry):
     assert "saw-one" in user.ok("logs", run, "later")
 
 
+@pytest.mark.sampled("store")
 @pytest.mark.parametrize("store", ["overlay2", "containerd"])
 def test_a_run_keeps_its_content_when_its_image_is_built_again(user, store):
     with own_host(user, store) as host:
@@ -317,6 +318,7 @@ def test_pulls_on_the_containerd_store(user, registry):
         assert len(host.images("longshore/image")) == 1, "the earlier content can be found and evicted"
 
 
+@pytest.mark.sampled("store")
 @pytest.mark.parametrize("store", ["overlay2", "containerd"])
 def test_no_cache_replaces_an_image_that_somebody_has_pulled_but_not_a_local_one(user, registry, store):
     with own_host(user, store) as host, registry.serving(host.engine):

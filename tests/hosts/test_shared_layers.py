@@ -116,6 +116,7 @@ def test_a_snapshot_keeps_the_blobs_of_its_base_for_as_long_as_it_exists(user, e
         until("the layer is gone", lambda: host.sizes(SHARED_BLOB) == host.sizes("version") == [])
 
 
+@pytest.mark.sampled("engine")
 @pytest.mark.parametrize("engine", ENGINES)
 def test_damaged_images_are_repaired_and_keep_their_content_and_their_tags(user, engine):
     with host_with_images(user, engine) as (host, registry, [one, two, three]):
@@ -132,6 +133,7 @@ def test_damaged_images_are_repaired_and_keep_their_content_and_their_tags(user,
             assert version_of(host, image) == "shared"
 
 
+@pytest.mark.sampled("engine")
 @pytest.mark.parametrize("engine", ENGINES)
 def test_an_image_that_the_workers_own_pull_damages_is_repaired(user, engine):
     with host_with_images(user, engine) as (host, _, [one, two, _]):

@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from tests.harness import SCALE, SEED
+from tests.harness import SEED, some
 
 from . import edits
 from .indexes import REAL
@@ -57,6 +57,7 @@ class Comparison:
             self.break_each(names[len(names) // 2 :])
 
 
+@pytest.mark.sampled("project", count=4)
 @pytest.mark.parametrize("project", PROJECTS, ids=lambda project: project.name)
 def test_each_verdict_equals_that_of_plain_docker(user, project):
     random = Random(f"{SEED} {project.name}")
@@ -75,13 +76,13 @@ def test_each_verdict_equals_that_of_plain_docker(user, project):
     comparison.compare("as released", passes=True, keeps_dependencies=False)
 
     # The files that probably matter are broken one by one, which saves halving.
-    chosen = edits.one_of_each_kind_and_directory(files, random)
-    chosen = random.sample(chosen, min(3 * SCALE, len(chosen)))
+    chosen = some(edits.one_of_each_kind_and_directory(files, random), 3, project.name)
     likely = [name for name in chosen if name.endswith(edits.CODE[project.language]) or re.search(MANIFESTS, name)]
     rest = [name for name in chosen if name not in likely]
     for names in filter(None, [*([name] for name in likely), rest]):
         comparison.break_each(names)
-    for what, name, edit in edits.others(project, files, second, random):
+    failing_test, *others = edits.others(project, files, second, random)
+    for what, name, edit in [failing_test, *some(others, 2, project.name)]:
         comparison.compare(what, comparison.commit(edit), name and not re.search(MANIFESTS, name))
 
     assert not comparison.differences

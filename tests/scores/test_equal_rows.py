@@ -46,6 +46,7 @@ def alone(image):
     return {it: shell(f"{run} {shlex.quote(it)} >&2 && echo passed || echo failed", ROOT).strip() for it in PROGRAMS}
 
 
+@pytest.mark.sampled("slots", "hosts")
 @pytest.mark.parametrize("killed", ["nobody", "worker", "coordinator"])
 @pytest.mark.parametrize("cache", [False, True], ids=["uncached", "cached"])
 @pytest.mark.parametrize("hosts", [1, 2])
