@@ -1,5 +1,6 @@
 //! The variables of a compose file, and its environment files. The crate dotenvy cannot read those, because it would
-//! fill in the coordinator's own environment.
+//! fill in the coordinator's own environment. The expander of Dockerfiles does not fit either, because Compose has its
+//! own rules for quotes and for `$$`.
 
 use std::collections::BTreeMap;
 
