@@ -57,9 +57,7 @@ impl Core {
         if missing(result.output, stored).total() > 0 {
             return;
         }
-        // A worker before 0.5.0 does not say that its spool has lost its end. It shows only if more is stored.
-        let gap = if stored == result.output { gap_of(result, stored) } else { LogGap::EndUnknown };
-        self.close_log(key, gap, now, out);
+        self.close_log(key, gap_of_sent(result, stored), now, out);
         if self.state.workers[&owner].alive {
             self.tell(&owner, Control::Settled { claim: self.state.attempt_id(key) }, out);
         }
@@ -72,7 +70,7 @@ impl Core {
             return;
         }
         let gap = match &attempt.end {
-            Some(End::Finished(result)) => gap_of(result, self.fleet.logs.offsets(key)),
+            Some(End::Finished(result)) => gap_of_sent(result, self.fleet.logs.offsets(key)),
             Some(_) => LogGap::EndUnknown,
             None => return,
         };
@@ -121,6 +119,12 @@ pub(super) fn gap_of(result: &AttemptResult, stored: Offsets) -> LogGap {
         missing if missing.total() > 0 => LogGap::Bytes { missing },
         _ => LogGap::None,
     }
+}
+
+/// Like [`gap_of`], for a log that the attempt's own worker has sent. A worker before 0.5.0 does not say that its spool
+/// has lost its end. That shows only if more is stored than the worker reports.
+fn gap_of_sent(result: &AttemptResult, stored: Offsets) -> LogGap {
+    if missing(stored, result.output).total() > 0 { LogGap::EndUnknown } else { gap_of(result, stored) }
 }
 
 /// The number of bytes of stdout and stderr that have not been stored yet.

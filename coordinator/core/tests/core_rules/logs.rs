@@ -114,6 +114,13 @@ fn p14_the_end_of_a_log_is_unknown_if_its_worker_reports_less_than_is_stored() {
 }
 
 #[test]
+fn p14_the_end_of_a_log_is_unknown_if_a_lost_worker_reported_less_of_one_stream_than_is_stored() {
+    let (mut core, _, s) = with_incomplete_log();
+    core.input(&Input::Stored { claim: s, offsets: Offsets { stdout: 4, stderr: 1 } });
+    assert_eq!(gap(&core.ticks(30).entries), Some(LogGap::EndUnknown));
+}
+
+#[test]
 fn p14_the_end_of_a_log_is_unknown_if_its_worker_says_so() {
     let (mut core, run, s) = with_claimed_attempt();
     let mut finished = finished_with_output(&s, Outcome::Passed, 10);
