@@ -32,8 +32,7 @@ pub(super) fn is_certain(text: &str, instructions: &[Instruction], args: &Args, 
         && text.len() <= CHECKED_BYTES_MAX
         && !reading.has_unknown
         && instructions.iter().all(is_understood)
-        && Grammar::ALL.into_iter().all(|grammar| agrees(&split(text, grammar), args, reading))
-        && names_only_used_images(instructions, args, reading)
+        && Grammar::ALL.into_iter().all(|grammar| agrees(text, grammar, args, reading))
 }
 
 fn is_own_frontend(image: &str) -> bool {
@@ -54,8 +53,10 @@ fn is_understood(instruction: &Instruction) -> bool {
     is_listed(INSTRUCTIONS, &instruction.name) && flags.all(|flag| is_listed(FLAGS, flag)) && !has_trigger_source
 }
 
-/// Whether `expected` has all images of `instructions`, however they are expanded.
-fn agrees(instructions: &[Instruction], args: &Args, expected: &Reading<'_>) -> bool {
+/// Whether `expected` has all images of `text`, however it is expanded. The newest version must also use each of them: a
+/// condition on a variable that is derived from the platform can give a name that exists only while the platform is open.
+fn agrees(text: &str, grammar: Grammar, args: &Args, expected: &Reading<'_>) -> bool {
+    let instructions = split(text, grammar);
     // An older version fails at a here-document, because it takes the terminator for an instruction.
     if !instructions.iter().all(|instruction| is_listed(INSTRUCTIONS, &instruction.name)) {
         return true;
@@ -63,18 +64,11 @@ fn agrees(instructions: &[Instruction], args: &Args, expected: &Reading<'_>) -> 
     ARCHITECTURES.into_iter().all(|architecture| {
         let expected = images_on(expected, architecture);
         Expansion::ALL.into_iter().all(|rules| {
-            let actual = Reading::of(instructions, args, Some(architecture), rules);
-            !actual.has_unknown && images_on(&actual, architecture).is_subset(&expected)
+            let actual = Reading::of(&instructions, args, Some(architecture), rules);
+            let used = images_on(&actual, architecture);
+            let is_newest = grammar == Grammar::Newest && rules == Expansion::Newest;
+            !actual.has_unknown && if is_newest { used == expected } else { used.is_subset(&expected) }
         })
-    })
-}
-
-/// Whether the newest version uses each image of `reading`. A condition on a variable that is derived from the platform
-/// can give a name that exists only while the platform is open.
-fn names_only_used_images(instructions: &[Instruction], args: &Args, reading: &Reading<'_>) -> bool {
-    ARCHITECTURES.into_iter().all(|architecture| {
-        let actual = Reading::of(instructions, args, Some(architecture), Expansion::Newest);
-        images_on(reading, architecture).is_subset(&images_on(&actual, architecture))
     })
 }
 
