@@ -4,8 +4,6 @@
 //! [`testbed`]. A [`load`], and sometimes [`agents`], run before, during and after the fault. The test injects the
 //! fault ([`broker`], [`packets`], [`processes`]), proves that it took effect, and counts what it cost. [`table`]
 //! prints the counts. [`report`] keeps the last result of every test for the [`page`] in `docs/`.
-//!
-//! `LONGSHORE_CHAOS_ROWS` selects the rows: `all`, `list`, or names with commas between.
 
 mod agents;
 mod broker;
@@ -23,28 +21,15 @@ mod testbed;
 use std::process::ExitCode;
 use std::time::Instant;
 
+use longshore_tests::rows::run_selected;
+
 use crate::report::Report;
 use crate::rows::{ROWS, Row};
 use crate::table::Entry;
 use crate::testbed::Testbed;
 
 fn main() -> ExitCode {
-    let Ok(selected) = std::env::var("LONGSHORE_CHAOS_ROWS") else {
-        eprintln!("chaos: `make test-chaos` runs these rows");
-        return ExitCode::SUCCESS;
-    };
-    if selected == "list" {
-        for row in ROWS {
-            println!("{:<24} {}", row.name, row.fault);
-        }
-        return ExitCode::SUCCESS;
-    }
-    let selects = |word: &str, row: &Row| word == row.name || word == "all";
-    if let Some(unknown) = selected.split(',').find(|word| !ROWS.iter().any(|row| selects(word, row))) {
-        eprintln!("chaos: there is no row {unknown}; `scripts/chaos.sh --list` lists them");
-        return ExitCode::from(2);
-    }
-    run(&ROWS.iter().filter(|row| selected.split(',').any(|word| selects(word, row))).collect::<Vec<_>>())
+    run_selected("chaos", ROWS, run)
 }
 
 /// Runs the tests. With `RENEW` set, their results go into the report.

@@ -5,9 +5,6 @@
 //! `scripts/test-fleet.sh`. A test sees only what a user sees: the API, the command line, the [`engines`] and the
 //! [`files`] on disk. It returns one line of evidence, or panics. Some tests also [`search`] all stored data, or serve
 //! a package [`index`].
-//!
-//! `LONGSHORE_FLEET_ROWS` selects the tests: `all`, `short`, `list`, or comma-separated names. If it is not set, as in
-//! `make test`, no test runs.
 
 mod engines;
 mod files;
@@ -19,26 +16,12 @@ mod search;
 use std::process::ExitCode;
 use std::time::Instant;
 
-use longshore_tests::rows::panic_message;
+use longshore_tests::rows::{panic_message, run_selected};
 
 use crate::rows::{ROWS, Row};
 
 fn main() -> ExitCode {
-    let Ok(selected) = std::env::var("LONGSHORE_FLEET_ROWS") else {
-        eprintln!("fleet: `make test-fleet` runs these rows");
-        return ExitCode::SUCCESS;
-    };
-    if selected == "list" {
-        for row in ROWS {
-            println!("{:<20} {}{}", row.name, row.what, if row.short { " (short)" } else { "" });
-        }
-        return ExitCode::SUCCESS;
-    }
-    if let Some(unknown) = selected.split(',').find(|word| !ROWS.iter().any(|row| row.is_selected_by(word))) {
-        eprintln!("fleet: there is no row {unknown}; `scripts/test-fleet.sh --list` lists them");
-        return ExitCode::from(2);
-    }
-    run(&ROWS.iter().filter(|row| selected.split(',').any(|word| row.is_selected_by(word))).collect::<Vec<_>>())
+    run_selected("fleet", ROWS, run)
 }
 
 fn run(rows: &[&Row]) -> ExitCode {

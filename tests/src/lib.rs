@@ -25,7 +25,7 @@
 //! * [`examples`] has the files in `examples/` and their images;
 //! * [`rows`] is what the suites that print a table share;
 //! * [`store_contract`] is the test suite of every store;
-//! * [`wait`] waits with a limit, [`rng`] draws random choices that a seed repeats, [`ports`] finds free ports.
+//! * [`wait`] waits with a limit, [`Rng`] draws random choices that a seed repeats, [`ports`] finds free ports.
 
 pub mod actor;
 pub mod api;
@@ -49,13 +49,12 @@ pub mod postgres;
 pub mod private_services;
 pub mod process;
 pub mod proxy;
-pub mod rng;
 pub mod rows;
 pub mod run;
 pub mod store_contract;
 
 pub use builder::FleetBuilder;
 pub use fleet::Fleet;
+pub use longshore_test_kit::rng::Rng;
 pub use longshore_test_kit::{services, wait};
-pub use rng::Rng;
 pub use run::Run;

@@ -18,6 +18,7 @@ use longshore_protocol::{Attempt, Outcome, PoolName};
 use longshore_storage::store::Store as _;
 use longshore_storage::store::sqlite::SqliteStore;
 
+use longshore_test_kit::rng::Rng;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
@@ -376,18 +377,7 @@ async fn p21_a_standby_takes_over_when_the_epoch_lapses() {
 /// A seed chooses when the coordinator is killed. Each step still settles exactly once.
 #[tokio::test]
 async fn a_run_settles_although_its_coordinator_is_killed_repeatedly() {
-    let seed = std::env::var("SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(|| {
-        let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
-        u64::from(now.subsec_nanos())
-    });
-    println!("SEED={seed}");
-    let mut random = seed;
-    let mut chance = move |of: u64| {
-        // One step of SplitMix64 is random enough.
-        random = random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (random ^ (random >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        (mixed ^ (mixed >> 27)) % of
-    };
+    let mut random = Rng::new(Rng::seed());
     for round in 0..5 {
         println!("round {round}");
         let mut fleet = Fleet::start().await;
@@ -405,15 +395,15 @@ async fn a_run_settles_although_its_coordinator_is_killed_repeatedly() {
             if jobs.insert(job.execution, job.attempt).is_some() {
                 continue;
             }
-            if chance(2) == 0 {
+            if random.percent(50) {
                 fleet.crash().await;
                 fleet.restart().await;
             }
             worker.started(&job).await;
-            for _ in 0..chance(20) {
+            for _ in 0..random.below(20) {
                 tokio::task::yield_now().await;
             }
-            if chance(2) == 0 {
+            if random.percent(50) {
                 fleet.crash().await;
             }
             let lines = vec![line(0, "x")];

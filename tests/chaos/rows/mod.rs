@@ -11,6 +11,7 @@ mod transfer;
 mod worker;
 
 use futures_util::future::BoxFuture;
+use longshore_tests::rows::Selectable;
 
 use crate::agents::Streams;
 use crate::table::Counts;
@@ -25,6 +26,16 @@ pub(crate) struct Row {
     /// The promised maximum of seconds to recover.
     pub(crate) limit_secs: Option<f64>,
     pub(crate) run: fn(Testbed) -> BoxFuture<'static, Counts>,
+}
+
+impl Selectable for Row {
+    fn is_selected_by(&self, word: &str) -> bool {
+        word == self.name
+    }
+
+    fn line(&self) -> String {
+        format!("{:<24} {}", self.name, self.fault)
+    }
 }
 
 /// Whether the fault makes the fleet retry attempts that were claimed.

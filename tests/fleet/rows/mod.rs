@@ -14,6 +14,7 @@ mod secret;
 mod travel;
 
 use futures_util::future::BoxFuture;
+use longshore_tests::rows::Selectable;
 
 pub(crate) struct Row {
     pub(crate) name: &'static str,
@@ -79,8 +80,14 @@ impl Row {
         self.short = true;
         self
     }
+}
 
-    pub(crate) fn is_selected_by(&self, word: &str) -> bool {
-        word == self.name || word == "all" || (word == "short" && self.short)
+impl Selectable for Row {
+    fn is_selected_by(&self, word: &str) -> bool {
+        word == self.name || (word == "short" && self.short)
+    }
+
+    fn line(&self) -> String {
+        format!("{:<20} {}{}", self.name, self.what, if self.short { " (short)" } else { "" })
     }
 }

@@ -16,6 +16,7 @@ use futures_util::{TryStreamExt as _, future};
 use longshore_engine::prelude::*;
 use longshore_engine::{ContainerName, Reset};
 use longshore_protocol::SnapshotId;
+use longshore_test_kit::rng::Rng;
 use longshore_worker_docker::DockerEngine;
 use rustix::fs::XattrFlags;
 use tar::EntryType;
@@ -94,11 +95,8 @@ async fn the_next_row_sees_the_files_of_a_new_container_with_a_viewer() {
 }
 
 async fn random_rows(bench: Bench<DockerEngine>) {
-    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let seed = number("SEED").unwrap_or_else(|| uuid::Uuid::new_v4().as_u64_pair().1);
-    let rows = ROWS * number("SCALE").map_or(1, |scale| usize::try_from(scale).unwrap());
-    println!("SEED={seed}");
-    let mut random = Random(blake3::Hasher::new().update(&seed.to_le_bytes()).finalize_xof());
+    let (seed, rows) = (Rng::seed(), ROWS * Rng::scale());
+    let mut random = Rng::new(seed);
     let snapshot = parent(&bench).await;
     let of_new = without_own_times(Row::new(&bench, &snapshot).await.first);
     let mut row = Row::new(&bench, &snapshot).await;
@@ -175,7 +173,7 @@ impl Row {
     }
 
     /// Makes random changes to the container's files, and returns a description of them.
-    async fn change(&self, bench: &Bench<DockerEngine>, random: &mut Random) -> String {
+    async fn change(&self, bench: &Bench<DockerEngine>, random: &mut Rng) -> String {
         let paths: Vec<_> =
             self.first.keys().filter(|path| path.starts_with("w") || path.starts_with("links")).collect();
         let mut done = Vec::new();
@@ -314,19 +312,4 @@ fn layer(busybox: &[u8]) -> Vec<u8> {
     add("w/d/dangling", Symlink, 0o777, b"nowhere", &[]);
     add("w/d/pipe", Fifo, 0o620, b"", &[]);
     tar.into_inner().unwrap()
-}
-
-/// Random choices that can be reproduced from a seed.
-struct Random(blake3::OutputReader);
-
-impl Random {
-    fn below(&mut self, end: usize) -> usize {
-        let mut bytes = [0; 2];
-        self.0.fill(&mut bytes);
-        usize::from(u16::from_le_bytes(bytes)) % end
-    }
-
-    fn pick<'a, T>(&mut self, all: &'a [T]) -> &'a T {
-        &all[self.below(all.len())]
-    }
 }

@@ -21,8 +21,12 @@ impl Rng {
 
     /// The seeds of a test's cases: the one in `SEED`, else `count` new ones for each unit of `SCALE`.
     pub fn seeds(count: usize) -> impl Iterator<Item = u64> {
-        let scale = std::env::var("SCALE").map_or(1, |text| text.parse().expect("SCALE is a number"));
-        (Self::seed()..).take(if std::env::var_os("SEED").is_some() { 1 } else { count * scale })
+        (Self::seed()..).take(if std::env::var_os("SEED").is_some() { 1 } else { count * Self::scale() })
+    }
+
+    /// The factor in `SCALE`, by which a test multiplies its cases.
+    pub fn scale() -> usize {
+        std::env::var("SCALE").map_or(1, |text| text.parse().expect("SCALE is a number"))
     }
 
     /// Any number.
