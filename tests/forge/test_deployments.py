@@ -18,29 +18,6 @@ def asking(fleet, app, commit):
     return run
 
 
-def test_an_older_commit_is_deployed_after_a_newer_one_only_by_a_repeat(fleet, app):
-    file = pipeline("push", {"approval": True, "run": "cat n"})
-    first, second, third = (asking(fleet, app, app.push({CI: file, "n": it})) for it in "123")
-    fleet.ok("approve", first, "s")
-    fleet.ok("approve", third, "s")
-    assert f"newer commit {app.git('rev-parse', 'HEAD')}" in fleet.refused("approve", second, "s")
-    fleet.ok("cancel", second)
-    assert fleet.log(second) == []
-    fleet.ok("repeat", second)
-    repeat = fleet.runs(app.view)[0]["run"]
-    fleet.ok("approve", repeat, "s")
-    assert fleet.log(repeat) == ["2"]
-
-
-def test_an_event_of_another_kind_cancels_nothing(fleet, app):
-    step = {"approval": "${{ event.name == 'push' }}", "run": "true"}
-    commit = app.push({CI: pipeline(["push", "manual"], step, concurrency=GROUP)})
-    pushed = asking(fleet, app, commit)
-    fleet.ok("repo", "run", app.name, "ci.yaml")
-    fleet.ok("approve", pushed, "s")
-    assert app.status(commit)["status"] == app.status(commit, "ci (manual)")["status"] == "success"
-
-
 @pytest.mark.usefixtures("forks_allowed")
 def test_a_readers_pull_request_from_main_neither_deploys_nor_cancels(gitea, fleet, app):
     reader = gitea.user("reader")
@@ -55,16 +32,6 @@ def test_a_readers_pull_request_from_main_neither_deploys_nor_cancels(gitea, fle
     assert fleet.log(app.status(commit, "ci (pull_request)")) == ["tested"]
     fleet.ok("approve", pushed, "deploy")
     assert app.status(commit)["status"] == "success"
-
-
-def test_dependabots_branch_runs_without_secrets_until_a_person_starts_it(fleet, app):
-    fleet.ok("secret", "set", "REGISTRY", stdin="a-password")
-    file = pipeline(["push", "manual"], "true", {"name": "secret", "secrets": ["REGISTRY"], "run": "true"})
-    commit = app.push({CI: file}, to="dependabot/npm/left-pad")
-    plain, secret = fleet.settled(fleet.event(app.view, commit)["started"][0]["run"])["steps"]
-    assert plain["outcome"]["kind"] == "passed"
-    assert "Dependabot's branches get none" in secret["outcome"]["reason"]
-    fleet.ok("repo", "run", app.name, "ci.yaml", "--ref", "dependabot/npm/left-pad", "--watch")
 
 
 def test_a_remote_that_was_empty_releases_no_tag_again(fleet, tmp_path):
@@ -90,9 +57,3 @@ def test_a_remote_that_was_empty_releases_no_tag_again(fleet, tmp_path):
     clone.git("push", "--quiet", clone.remote, *tags)
     assert fleet.event(view, released)["ref"] == "refs/tags/v2"
     fleet.ok("repo", "remove", "restored")
-
-
-def test_the_page_of_a_run_has_the_warnings_of_its_plan(fleet, app):
-    commit = app.push({CI: pipeline("push", {"env": {"a-b": "c"}, "run": "true"})})
-    run = fleet.event(app.view, commit)["started"][0]["run"]
-    assert "does not pass the variable" in fleet.get(f"/runs/{run}").text

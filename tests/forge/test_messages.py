@@ -49,38 +49,6 @@ def test_the_default_branch_says_once_that_it_is_red_and_once_that_it_is_green_a
     assert f"<{green}|ci #5> is green again on main" in message
 
 
-def test_a_pipeline_file_with_an_error_makes_the_branch_red_until_it_is_repaired(fleet, app, chat):
-    broken = {".longshore/ci.yaml": "on: [push]\nstpes: []\n"}
-    app.status(app.push(CI))
-    link = app.status(app.push(broken))["target_url"]
-    app.push({"README": "1"}, message="Not a repair [skip ci]")
-    app.status(app.push({"README": "2"}))
-    (message,) = chat()
-    assert f"main of {app.view['name']} is red: <{link}|ci.yaml> cannot run" in message and "stpes" in message
-
-    green = app.status(app.push(CI))["target_url"]
-    assert f"<{green}|ci #2> is green again on main" in chat()[1]
-
-    # This repair starts no run of its own.
-    app.status(app.push({".longshore/review.yaml": "stpes: []\n"}))
-    app.status(app.push({".longshore/review.yaml": pipeline("pull_request", {"name": "test", "run": "true"})}))
-    until("both have arrived", lambda: len(chat()) == 4)
-    red, repaired = chat()[2:]
-    assert "|review.yaml> cannot run" in red and "|review.yaml> no longer has an error on main" in repaired
-
-
-def test_a_file_with_an_error_stays_red_when_a_push_does_not_match_its_paths(fleet, app, chat):
-    def deploy(**step):
-        return {".longshore/ci.yaml": pipeline({"push": {"paths": ["src/**"]}}, {"name": "a", "run": "true"} | step)}
-
-    app.status(app.push(deploy(needs=["missing"]) | {"src/a": "1"}))
-    assert app.status(app.push({"README": "1"}))["status"] == "failure"
-    (message,) = chat()
-    assert "ci.yaml> cannot run" in message
-    assert app.status(app.push(deploy()))["status"] == "success"
-    assert "is green again" in chat()[1]
-
-
 def test_a_batch_says_how_many_of_its_rows_have_passed(fleet, chat):
     fleet.write("", {"rows.jsonl": '{"n": 1}\n{"n": 1}\n{"n": 1}\n{"n": 2}\n'})
     fleet.run({"run": "true"})

@@ -1,4 +1,5 @@
-"""Tests which pull requests Gitea merges into a protected branch, given the commit statuses that Longshore sends."""
+"""Tests which pull requests Gitea merges into a protected branch, given the commit statuses that Longshore sends.
+The rules for those statuses are tested in coordinator/ci."""
 
 import pytest
 import requests
@@ -54,15 +55,12 @@ def test_a_cached_install_does_not_hide_broken_code(app):
     assert merges(app, number)
 
 
-@pytest.mark.parametrize("script", [pytest.param("false", marks=pytest.mark.short), "sleep 5; false"])
-def test_a_change_of_the_readme_does_not_hide_a_failed_or_cancelled_step(fleet, app, script):
+@pytest.mark.short
+def test_a_change_of_the_readme_does_not_hide_a_failed_step(fleet, app):
     build = {"name": "build", "paths": ["src"], "run": "true"}
     app.status(app.push({CI: pipeline("push", build, CHECK | {"from": "build"})} | GOOD))
     protect(app, "ci (push)")
-    broken = app.push({"src/check": script}, to="change")
-    if "sleep" in script:
-        fleet.ok("cancel", run_of(app.status(broken, pending=True)))
-    app.status(broken)
+    app.status(app.push({"src/check": "false"}, to="change"))
     assert app.status(app.push({"README": "words"}, to="change"))["status"] == "failure"
     number = app.open_pull(app, "change")
     assert not merges(app, number)
@@ -70,44 +68,6 @@ def test_a_change_of_the_readme_does_not_hide_a_failed_or_cancelled_step(fleet, 
     for words in ("more", "and more", "and yet more"):
         assert fleet.log(app.status(app.push({"README": words}, to="change"))) == []
     assert merges(app, number)
-
-
-def test_a_file_that_fails_runs_again_although_its_paths_are_unchanged(fleet, app):
-    app.status(app.push({CI: pipeline({"push": {"paths": ["src"]}}, CHECK), "src/check": "false"}))
-    assert app.status(app.push({"README": "words"}))["status"] == "failure"
-    assert app.status(app.push({"README": "more"}, to="docs"))["status"] == "failure"
-    assert app.status(app.push(GOOD))["status"] == "success"
-    fleet.event(app.view, app.push({"src/check": "false"}, message="Break it [skip ci]"))
-    assert app.status(app.push({"README": "yet more"}))["status"] == "failure"
-
-
-def test_a_new_branch_leaves_a_red_commit_red(app):
-    app.push(to="stable")
-    red = app.push({CI: pipeline("push", "true", {"name": "main", "when": "git.branch == 'main'", "run": "false"})})
-    failed = app.status(red)
-    protect(app, "ci (push)", "stable")
-    app.push(to="new")
-    shown = nth_status(app, red, 4, "ci (push)")
-    assert (shown["status"], shown["target_url"]) == ("failure", failed["target_url"])
-    assert shown["description"].endswith("(branch main)")
-    assert not merges(app, app.open_pull(app, "new", into="stable"))
-
-
-@pytest.mark.usefixtures("forks_allowed")
-@pytest.mark.parametrize(("fails_if", "is_merged"), [("not event.fork", False), ("event.fork", True)])
-def test_a_fork_with_the_same_commit_changes_no_verdict(fleet, app, fork, fails_if, is_merged):
-    protect(app)
-    commit = app.push({CI: pipeline("pull_request", "true", {"name": "x", "when": fails_if, "run": "false"})}, to="own")
-    number = app.open_pull(app, "own")
-    app.status(commit, PULL)
-    fork.git("pull", "--quiet", app.url, "own")
-    fork.push(to="copy")
-    fork.open_pull(app, "copy")
-    fleet.event(app.view, commit, "waiting")
-    fleet.ok("repo", "approve", app.name, commit)
-    nth_status(app, commit, 5)
-    assert {run["outcome"] for run in fleet.runs(app.view, commit)} == {"passed", "failed"}
-    assert merges(app, number) == is_merged
 
 
 def test_a_cancelled_run_is_not_merged(fleet, app):
@@ -155,64 +115,12 @@ def test_a_pull_request_runs_again_for_another_base(app):
     assert not merges(app, number)
 
 
-@pytest.mark.parametrize("script", ["true", "false"])
-def test_a_pull_request_outside_the_paths_is_as_good_as_its_base(fleet, app, script):
+def test_a_pull_request_outside_the_paths_is_merged_without_a_run(fleet, app):
     on = {"push": {"branches": ["main"]}, "pull_request": {"paths": ["src"]}}
-    app.status(app.push({CI: pipeline(on, CHECK, statuses="steps"), "src/check": script}))
+    app.status(app.push({CI: pipeline(on, CHECK, statuses="steps"), "src/check": "true"}))
     protect(app)
     commit = app.push({"README": "words"}, to="docs")
     number = app.open_pull(app, "docs")
     assert app.status(commit, PULL)["status"] == app.status(commit, f"{PULL} / check")["status"]
-    assert (len(fleet.runs(app.view, commit)), merges(app, number)) == ((0, True) if script == "true" else (1, False))
-
-
-def test_a_fork_that_the_policy_has_refused_runs_once_it_is_allowed(fleet, app, fork, request):
-    protect(app)
-    commit = fork.push({CI: pipeline("pull_request", "true")}, to="fix")
-    number = fork.open_pull(app, "fix")
-    fleet.event(app.view, commit, "waiting")
-    assert "forks: true" in fleet.refused("repo", "approve", app.name, commit)
-    fleet.ok("policy", "set", "-", stdin="pools: {other: {forks: true}}")
-    fleet.ok("repo", "approve", app.name, commit)
-    refused = app.status(commit, PULL)
-    assert f"Approve {commit[:10]}" in fleet.get(refused["target_url"].removeprefix(fleet.url)).text
-    assert not merges(app, number)
-    request.getfixturevalue("forks_allowed")
-    fleet.ok("repo", "approve", app.name, commit)
-    nth_status(app, commit, 4)
+    assert fleet.runs(app.view, commit) == []
     assert merges(app, number)
-
-
-@pytest.mark.usefixtures("forks_allowed")
-def test_a_required_step_waits_with_its_file_after_a_change_of_the_base(fleet, app, fork):
-    app.push(to="lenient")
-    protect(app, f"{PULL} / s")
-    file = pipeline("pull_request", {"when": "event.base == 'main'", "run": "false"}, statuses="steps")
-    commit = fork.push({CI: file}, to="fix")
-    number = fork.open_pull(app, "fix", into="lenient")
-    fleet.event(app.view, commit, "waiting")
-    fleet.ok("repo", "approve", app.name, commit)
-    assert app.status(commit, PULL)["status"] == "success"
-    app.api("PATCH", f"/pulls/{number}", {"base": "main"})
-    nth_status(app, commit, 4)
-    assert not merges(app, number)
-
-
-@pytest.mark.parametrize(("first", "second"), [("false", "true"), ("true", "false")])
-def test_a_step_that_the_next_run_lacks_follows_its_file(app, first, second):
-    app.push(to="other")
-    protect(app, f"{PULL} / s?program={first}?")
-    choose = f"""[ $BASE = main ] && p={second} || p={first}; echo 'all=["'$p'"]' >>$LONGSHORE_OUTPUT"""
-    steps = [
-        {"name": "choose", "env": {"BASE": "${{ event.base }}"}, "run": choose},
-        {"matrix": {"program": "${{ steps.choose.all }}"}, "run": "${{ matrix.program }}"},
-    ]
-    commit = app.push({CI: pipeline("pull_request", *steps, statuses="steps")}, to="change")
-    number = app.open_pull(app, "change", into="other")
-    verdicts = {"true": "success", "false": "failure"}
-    assert app.status(commit, PULL)["status"] == verdicts[first]
-    app.api("PATCH", f"/pulls/{number}", {"base": "main"})
-    nth_status(app, commit, 4)
-    shown = [status["status"] for status in app.history(commit, f"{PULL} / s[program={first}]")]
-    assert shown == [verdicts[first], "pending", verdicts[second]]
-    assert merges(app, number) == (second == "true")

@@ -86,14 +86,6 @@ def test_a_pull_request_of_a_branch_runs_as_the_tenant(fleet, app):
     ] * 2
 
 
-def test_a_newer_push_cancels_the_older_run_of_its_branch(fleet, app):
-    file = pipeline("push", "sleep $(cat n)", concurrency={"group": "${{ event.ref }}", "cancel": True})
-    older = app.push({CI: file, "n": "600"})
-    app.status(older, pending=True)
-    assert app.status(app.push({"n": "0"}))["status"] == "success"
-    assert (app.status(older)["status"], app.status(older)["description"]) == ("error", "Cancelled")
-
-
 def test_a_broken_file_and_the_fleets_fault_are_told_apart(fleet, app):
     broken = "name: ci\non: push\nsteps:\n  - name: a\n    image: x\n    run: echo ${{ git.branch }}\n"
     files = {CI: broken, ".longshore/syntax.yml": "on: [push\n", ".longshore/README.md": "no pipeline"}

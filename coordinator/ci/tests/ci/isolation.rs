@@ -3,7 +3,6 @@
 use longshore_documents::repositories::scope::scoped;
 use longshore_memory_fleet::{Answer, Method};
 use longshore_pipeline::Pipeline;
-use serde_json::json;
 
 use crate::world::{FILE, World};
 
@@ -28,8 +27,8 @@ async fn a_fork_runs_as_its_own_tenant_in_its_own_groups_once_the_policy_allows_
 
     let refused = world.push_pull(1, &world.host.create("ada/app"), &[]).await;
     assert!(refused.refused && refused.started[0].run.is_none(), "{refused:?}");
-    world.fleet.put("/v1/policy", &json!({ "pools": { "default": { "forks": true } } })).await.ok();
-    world.fleet.post(&world.path("/approvals"), &json!({ "commit": refused.commit })).await.ok();
+    world.allow_forks().await;
+    world.approve_commit(&refused.commit).await;
     let approved = world.processed(&refused.reference, &refused.commit).await;
     assert_eq!(world.run(&approved).await.summary.tenant, world.view().await.repository.fork_tenant());
     let of_fork = world.pipeline(&approved).await;

@@ -4,8 +4,11 @@
 #![allow(clippy::unwrap_used, reason = "in a test a panic is the message")]
 
 mod checks;
+mod deployments;
 mod isolation;
+mod messages;
 mod paths;
 mod runs;
 mod tasks;
+mod verdicts;
 mod world;

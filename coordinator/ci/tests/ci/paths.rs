@@ -2,7 +2,7 @@
 
 use longshore_wire::repositories::trigger::Trigger;
 
-use crate::world::{FILE, World};
+use crate::world::{FILE, PULL, PUSH, World};
 
 /// A step that passes if the file `src/a` says `good`.
 const TEST: &str = "name: test, image: i, sources: [{path: src, target: /src}], run: grep good /src/a";
@@ -30,6 +30,55 @@ async fn a_push_outside_the_paths_of_a_file_runs_only_while_the_last_run_has_not
     ] {
         let event = world.push(branch, files).await;
         assert_eq!(event.started.len(), usize::from(runs), "{branch} {files:?}");
+    }
+    world.fleet.check_and_stop().await;
+}
+
+#[tokio::test]
+async fn a_skipped_commit_leaves_its_changes_to_the_next_push() {
+    let world = World::gitea().await;
+    let file = format!("{{name: ci, on: {{push: {{paths: [src]}}}}, steps: [{{{TEST}}}]}}");
+    world.push("main", &[(FILE, &file), ("src/a", "good")]).await;
+    assert_eq!(world.push_with_message("Break it [skip ci]", "src/a", "bad").await.started, []);
+    let next = world.push("main", &[("README", "1")]).await;
+    assert_eq!(world.verdict(&next.commit, PUSH).await, "failure");
+    world.fleet.check_and_stop().await;
+}
+
+#[tokio::test]
+async fn a_cancelled_step_runs_again_although_its_paths_are_unchanged() {
+    let world = World::gitea().await;
+    let file = "
+name: ci
+on: push
+defaults: {image: i, sources: [{path: src, target: /src}]}
+steps:
+- {name: build, run: 'true', paths: [src]}
+- {name: test, from: build, run: 'grep good /src/a || await never'}
+";
+    world.push("main", &[(FILE, file), ("src/a", "good")]).await;
+    for files in [("src/a", "bad"), ("README", "1")] {
+        let (event, run) = world.push_and_start("topic", &[files]).await;
+        assert_eq!(world.unchanged_since(&event).await, [None, None]);
+        world.ask(run, "cancel").await.ok();
+        assert_eq!(world.verdict(&event.commit, PUSH).await, "error");
+    }
+    world.push("topic", &[("src/a", "good again")]).await;
+    let words = world.push("topic", &[("README", "2")]).await;
+    assert!(world.unchanged_since(&words).await[0].is_some());
+    assert_eq!(world.verdict(&words.commit, PUSH).await, "success");
+    world.fleet.check_and_stop().await;
+}
+
+#[tokio::test]
+async fn a_pull_request_outside_the_paths_fails_like_its_base() {
+    let world = World::gitea().await;
+    let on = "{push: {branches: [main]}, pull_request: {paths: [src]}}";
+    let file = format!("{{name: ci, on: {on}, statuses: steps, steps: [{{{TEST}}}]}}");
+    world.push("main", &[(FILE, &file), ("src/a", "bad")]).await;
+    let words = world.push_pull(1, &world.app, &[("README", "1")]).await;
+    for context in [PULL, &format!("{PULL} / test")] {
+        assert_eq!(world.verdict(&words.commit, context).await, "failure");
     }
     world.fleet.check_and_stop().await;
 }
@@ -97,11 +146,11 @@ async fn a_pull_request_outside_the_paths_gets_a_status_without_a_run_once_the_s
     assert!(first.started[0].run.is_some(), "no run has shown yet that the step passes");
     let second = world.push_pull(2, &world.app, &[("README", "2")]).await;
     assert_eq!(second.started, []);
-    for context in ["longshore/ci (pull_request)", "longshore/ci (pull_request) / test"] {
+    for context in [PULL, &format!("{PULL} / test")] {
         assert_eq!(world.verdict(&second.commit, context).await, "success");
     }
     let third = world.push_pull(2, &world.app, &[("src/a", "bad")]).await;
-    assert_eq!(world.verdict(&third.commit, "longshore/ci (pull_request)").await, "failure");
+    assert_eq!(world.verdict(&third.commit, PULL).await, "failure");
     world.fleet.check_and_stop().await;
 }
 

@@ -78,3 +78,12 @@ async fn at_most_100_steps_get_statuses_of_their_own() {
     }
     world.fleet.check_and_stop().await;
 }
+
+#[tokio::test]
+async fn the_page_of_a_run_has_the_warnings_of_its_plan() {
+    let world = World::gitea().await;
+    let file = "{name: ci, on: push, steps: [{name: s, image: i, env: {a-b: c}, run: 'true'}]}";
+    let run = world.run(&world.push("main", &[(FILE, file)]).await).await.summary.run;
+    assert!(world.fleet.get(&format!("/runs/{run}")).await.ok().text().contains("does not pass the variable"));
+    world.fleet.check_and_stop().await;
+}
