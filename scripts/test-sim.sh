@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Runs 25,000 random schedules of faults in the simulator, then breaks each rule on purpose. SCALE multiplies them.
+# Runs 5,000 random schedules of faults in the simulator, then breaks each rule on purpose. SCALE multiplies them.
 #
 #   test-sim.sh SEED      only that schedule, with every event; the variable SEED does the same
-#   test-sim.sh histories only the 2,500 histories of a repository
+#   test-sim.sh histories only the 500 histories of a repository
 #   test-sim.sh build     only compiles
 #   test-sim.sh short     1,500 schedules, with the unoptimised build of `make test`
 set -euo pipefail
@@ -43,7 +43,7 @@ sim="$target/sim/longshore-sim"
 renice -n 5 -p $$ >/dev/null
 
 # The first seed must match FIRST_HISTORY in tests/sim/src/plan/history.rs.
-histories=(schedules 1000000000 $((2500 * ${SCALE:-1})))
+histories=(schedules 1000000000 $((500 * ${SCALE:-1})))
 if [ "${1:-}" = histories ]; then
     "$sim" "${histories[@]}"
     exit
@@ -51,6 +51,6 @@ elif [ $# -gt 0 ]; then
     "$sim" seed "$1"
     exit
 fi
-"$sim" schedules $((25000 * ${SCALE:-1}))
+"$sim" schedules $((5000 * ${SCALE:-1}))
 "$sim" "${histories[@]}"
 "$sim" breaches

@@ -136,14 +136,14 @@ def results(text):
     return {name: (has_passed, files) for name, has_passed, files, _ in lines}, {it[0]: it[3] for it in lines}
 
 
-CASES = [
-    pytest.param(client, network, marks=[pytest.mark.short] if client == "curl" and network != "gVisor" else [])
-    for client in CLIENTS
-    for network in NETWORKS
-]
+def case(client, network):
+    marks = [pytest.mark.short] if client == "curl" and network != "gVisor" else []
+    # pip needs about a second to start, for each request.
+    marks += [pytest.mark.sampled("network")] if client == "pip" else []
+    return pytest.param(client, network, marks=marks)
 
 
-@pytest.mark.parametrize(("client", "network"), CASES)
+@pytest.mark.parametrize(("client", "network"), [case(client, network) for client in CLIENTS for network in NETWORKS])
 def test_clients_get_what_they_get_on_a_bridge(run, longshore, world, image, bridge, record_property, client, network):
     """A program gets what a bridge gives it | servers that are up, down, slow or broken"""
     folder, text = bridge(client)

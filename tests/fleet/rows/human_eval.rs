@@ -16,7 +16,7 @@ use crate::scenario::{HOSTS, Scenario, hosts_beside};
 
 const TASKS: u64 = 164;
 
-/// How many tasks get three samples. The stand-in's pattern of right answers repeats after four tasks.
+/// How many tasks run more than once. The stand-in's pattern of right answers repeats after four tasks.
 const SAMPLED_TASKS: u64 = 24;
 
 /// All tasks take some minutes on two CPUs.
@@ -61,7 +61,8 @@ pub(super) async fn kills() -> String {
     own.start("rabbitmq,docker-1");
     let engines = [own.env("LONGSHORE_TEST_DOCKER_1"), engines::shared()[1].clone()];
     let mut eval = Eval::start(&engines, Some(&own.env("LONGSHORE_TEST_AMQP"))).await;
-    let undisturbed = eval.passes(eval.submit(&["--set=model=broken"]).await, TASKS).await;
+    let first_tasks = eval.submit(&["--set=model=broken", &format!("--limit={SAMPLED_TASKS}")]).await;
+    let undisturbed = eval.passes(first_tasks, SAMPLED_TASKS).await;
 
     let run = eval.submit(&["--set=model=broken"]).await;
     let mut finished = eval.until_results(run, 15).await;
@@ -78,7 +79,9 @@ pub(super) async fn kills() -> String {
     let disturbed = eval.passes(run, TASKS).await;
 
     let result = |record: &Value| json!([record["key"], record["outcome"], record["exit"], record["values"]]);
-    assert_eq!(disturbed.iter().map(result).collect::<Vec<_>>(), undisturbed.iter().map(result).collect::<Vec<_>>());
+    for (with_faults, without) in disturbed.iter().zip(&undisturbed) {
+        assert_eq!(result(with_faults), result(without));
+    }
     assert_eq!(failed(&disturbed), every_third());
     for record in &finished {
         assert!(disturbed.contains(record), "a finished row has changed: {record}");

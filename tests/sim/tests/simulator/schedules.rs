@@ -1,4 +1,4 @@
-//! Runs 300 schedules with every `make test`. `make test-sim` runs 25,000.
+//! Runs 300 schedules with every `make test`. `make test-sim` runs 5,000.
 
 use longshore_sim::plan::{Act, AgentPlan, FIRST_HISTORY, Fault, Image, Noise, Plan, StorageFault};
 use longshore_sim::runner::{run_all, temp_dir};
