@@ -134,13 +134,13 @@ install_ahead() {
 # Compiles what would otherwise take the processors from running suites. If a build fails, its suite tries again and
 # reports the error.
 compile_ahead() {
-    local began=$SECONDS
+    local began=$SECONDS program
     beside releases scripts/build-releases.sh
     beside sim-build scripts/test-sim.sh build
     scripts/install-commit.sh HEAD >/dev/null || true
     wait
-    # The remaining suites test the program that users get, which is also the faster one.
-    if LONGSHORE_TEST_BINARY=$(binary_of dist); then export LONGSHORE_TEST_BINARY; fi
+    # A copy, because `packages` deletes that build if somebody has made a commit meanwhile.
+    if program=$(binary_of dist); then install "$program" "$results/longshore"; fi
     compiled=$((SECONDS - began))
 }
 
@@ -186,7 +186,11 @@ if [ -z "$part" ]; then
     if [ "$(id -u)" = 0 ]; then beside install install_ahead; else install_ahead || true; fi
 fi
 run_stage first
-if [ "$tier" = all ] && [ -z "$part" ]; then compile_ahead; fi
+if [ "$tier" = all ]; then
+    if [ "${part:-rest}" = rest ]; then compile_ahead; fi
+    # The remaining suites test the program that users get, which is also the faster one.
+    if [ -x "$results/longshore" ]; then export LONGSHORE_TEST_BINARY=${LONGSHORE_TEST_BINARY:-$results/longshore}; fi
+fi
 wait
 for lane in $(seq "$lanes"); do beside "lane-$lane" run_stage shared; done
 wait

@@ -1,11 +1,12 @@
 """Today's Docker and RabbitMQ: those of Debian trixie with overlay2, and those of sid with the containerd store."""
 
+import os
 import shutil
 import subprocess
 
 import pytest
 
-from tests.harness import BINARY, ROOT, guests
+from tests.harness import BINARY, ROOT, SCALE, SEED, guests
 
 STORES = {"trixie": "overlay2", "sid": "containerd"}
 ENGINES = ("$LONGSHORE_TEST_DOCKER_1", "$LONGSHORE_TEST_DOCKER_2")
@@ -20,6 +21,7 @@ def debian(request):
     subprocess.run(actor, cwd=ROOT, check=True)
     with guests.shared_folder(request.param, request.session) as folder, guests.debian(request.param, folder) as guest:
         guest.export(DOCKER_STORE=STORES[request.param], LONGSHORE_TEST_BINARY=shutil.copy(BINARY, folder))
+        guest.export(SCALE=SCALE, **({"SEED": SEED} if os.environ.get("SEED") else {}))
         # This chain is flattened only once. Each step takes several times as long with the containerd store.
         guest.export(LONGSHORE_CHAIN_STEPS=110)
         guest.run("install -D -m 644 tests/platforms/devices.json /run/cdi/harmless.json")
