@@ -137,8 +137,16 @@ impl Fleet {
         list.runs
     }
 
-    /// The log of a step's last attempt.
+    /// Waits until a run has settled and its logs are complete, which can be later.
+    pub(crate) async fn with_closed_logs(&self, run: RunId) -> RunView {
+        self.settled(run).await;
+        let is_closed = |view: &RunView| view.steps.iter().flat_map(|step| &step.attempts).all(|it| it.log_closed);
+        eventually("the logs of a settled run are closed", async || Some(self.run(run).await).filter(is_closed)).await
+    }
+
+    /// Waits for a run's end, and returns the whole log of a step's last attempt.
     pub async fn log(&self, run: RunId, step: &str) -> String {
+        self.with_closed_logs(run).await;
         self.request_log(run, &[("step", step)]).await.text()
     }
 

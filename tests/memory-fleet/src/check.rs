@@ -8,7 +8,7 @@ use longshore_engine::Containers as _;
 use longshore_protocol::Outcome;
 use serde_json::{Value, json};
 
-use crate::{FakeEngine, Fleet, eventually, until};
+use crate::{FakeEngine, Fleet, until};
 
 impl Fleet {
     /// Ends all sandboxes, waits until every other run has settled, checks the promises of
@@ -17,8 +17,7 @@ impl Fleet {
     pub async fn check_and_stop(mut self) {
         until("every run has settled", async || self.end_sandboxes().await).await;
         for summary in self.runs("").await {
-            let closed = async || Some(self.run(summary.run).await).filter(has_closed_logs);
-            let view = eventually("the logs of a settled run are closed", closed).await;
+            let view = self.with_closed_logs(summary.run).await;
             self.check_settled_once(&view).await;
             self.check_no_line_missing(&view).await;
         }
@@ -70,10 +69,6 @@ impl Fleet {
             }
         }
     }
-}
-
-fn has_closed_logs(view: &RunView) -> bool {
-    view.steps.iter().flat_map(|step| &step.attempts).all(|attempt| attempt.log_closed)
 }
 
 async fn containers(engine: &FakeEngine) -> Vec<String> {

@@ -46,7 +46,6 @@ async fn an_older_commit_is_deployed_after_a_newer_one_only_by_a_repeat() {
     world.fleet.post(&format!("/v1/runs/{second}/repeat"), &json!({ "run": repeat })).await.ok();
     world.asks(repeat).await;
     world.ask(repeat, "steps/s/approve").await.ok();
-    world.fleet.settled(repeat).await;
     assert_eq!(world.fleet.log(repeat, "s").await, "2");
     world.fleet.check_and_stop().await;
 }

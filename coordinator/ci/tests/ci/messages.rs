@@ -43,7 +43,9 @@ async fn a_file_with_an_error_makes_the_branch_red_until_it_is_repaired() {
     world.push_with_message("Not a repair [skip ci]", "README", "1").await;
     world.link_after("README", "2").await;
     let red = world.message(1).await;
-    assert!(red.contains(&format!("acme/app is red: <{link}|ci.yaml> cannot run")) && red.contains("stpes"), "{red}");
+    let name = world.view().await.repository.name;
+    assert!(red.contains(&format!("main of {name} is red: <{link}|ci.yaml> cannot run")), "{red}");
+    assert!(red.contains("stpes"), "{red}");
 
     let link = world.link_after(FILE, GOOD).await;
     assert!(world.message(2).await.contains(&format!("<{link}|ci #2> is green again on main")));
@@ -51,12 +53,12 @@ async fn a_file_with_an_error_makes_the_branch_red_until_it_is_repaired() {
 }
 
 #[tokio::test]
-async fn a_repair_is_told_although_it_starts_no_run() {
+async fn a_repair_is_told_although_only_another_file_runs() {
     let world = World::with_chat().await;
-    world.push("main", &[(FILE, "stpes: []\n")]).await;
-    assert!(world.message(1).await.contains("|ci.yaml> cannot run"));
-    world.push("main", &[(FILE, &GOOD.replace("push", "pull_request"))]).await;
-    assert!(world.message(2).await.contains("|ci.yaml> no longer has an error on main"));
+    world.push("main", &[(FILE, GOOD), (".longshore/review.yaml", "stpes: []\n")]).await;
+    assert!(world.message(1).await.contains("|review.yaml> cannot run"));
+    world.push("main", &[(".longshore/review.yaml", &GOOD.replace("push", "pull_request"))]).await;
+    assert!(world.message(2).await.contains("|review.yaml> no longer has an error on main"));
     world.fleet.check_and_stop().await;
 }
 

@@ -1,5 +1,6 @@
 //! `paths` skips only what an earlier run has shown to pass with the same files.
 
+use longshore_memory_fleet::until;
 use longshore_wire::repositories::trigger::Trigger;
 
 use crate::world::{FILE, PULL, PUSH, World};
@@ -60,6 +61,7 @@ steps:
     for files in [("src/a", "bad"), ("README", "1")] {
         let (event, run) = world.push_and_start("topic", &[files]).await;
         assert_eq!(world.unchanged_since(&event).await, [None, None]);
+        until("`build` has passed", async || world.fleet.run(run).await.steps[0].outcome.is_some()).await;
         world.ask(run, "cancel").await.ok();
         assert_eq!(world.verdict(&event.commit, PUSH).await, "error");
     }
