@@ -324,7 +324,8 @@ install_gitea_runner() {
     local dir=$cache/gitea-runner-$gitea_runner_version
     if [ "$cache/bin/gitea-runner" -ef "$dir/runner" ]; then return; fi
     say "building Gitea's runner into $dir (some minutes)"
-    GOBIN=$dir CGO_ENABLED=0 go install -gcflags=all=-dwarf=false -ldflags='-s -w' "gitea.com/gitea/runner@$gitea_runner_version"
+    # The runner mostly waits, so it needs no optimisation.
+    GOBIN=$dir CGO_ENABLED=0 go install -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w' "gitea.com/gitea/runner@$gitea_runner_version"
     mkdir -p "$cache/bin"
     ln -sf "$dir/runner" "$cache/bin/gitea-runner"
 }
