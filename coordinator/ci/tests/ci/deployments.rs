@@ -88,7 +88,7 @@ steps: [{name: s, image: i, sources: [{path: ., target: /src}], run: test -e /sr
 #[tokio::test]
 async fn dependabots_branch_runs_without_secrets_until_a_person_starts_it() {
     let world = World::gitea().await;
-    Answer::of(world.fleet.request(Method::PUT, "/v2/secrets/REGISTRY").body("a long secret")).await.ok();
+    Answer::of(world.fleet.request(Method::PUT, "/v1/secrets/REGISTRY").body("a long secret")).await.ok();
     let file = "
 name: ci
 on: [push, manual]

@@ -55,6 +55,7 @@ impl World {
         app.state().writers.push("ada".to_owned());
         let builder = Fleet::builder().coordinator(|config, site| {
             config.secrets = SecretSource::Stored(SecretsKey::new(&[b'k'; 32]).unwrap());
+            config.deliver_webhooks = true;
             let public_url = Some(site.url());
             config.repositories =
                 Some(RepositoryConfig { dir: site.dir.join("mirrors"), public_url, bytes_max: 1 << 20 });
