@@ -377,7 +377,8 @@ async fn p21_a_standby_takes_over_when_the_epoch_lapses() {
 /// A seed chooses when the coordinator is killed. Each step still settles exactly once.
 #[tokio::test]
 async fn a_run_settles_although_its_coordinator_is_killed_repeatedly() {
-    let mut random = Rng::new(Rng::seed());
+    let seed = Rng::seed();
+    let mut random = Rng::new(seed);
     for round in 0..5 {
         println!("round {round}");
         let mut fleet = Fleet::start().await;
