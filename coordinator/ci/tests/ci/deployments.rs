@@ -1,7 +1,7 @@
 //! A deployment runs once, in order, and only for those who may start it.
 
 use longshore_core::view::RunOutcome;
-use longshore_memory_fleet::{Answer, Method, eventually, until};
+use longshore_memory_fleet::{Answer, Method, until};
 use longshore_protocol::RunId;
 use serde_json::json;
 
@@ -18,13 +18,6 @@ impl World {
     async fn asks(&self, run: RunId) {
         let asks = async || self.fleet.run(run).await.steps.iter().any(|step| step.awaits_approval.is_some());
         until("the run asks for an approval", asks).await;
-    }
-
-    /// Starts the file by hand, and returns its run.
-    async fn start_by_hand(&self, branch: &str) -> RunId {
-        self.fleet.post(&self.path("/events"), &json!({ "file": "ci.yaml", "ref": branch })).await.ok();
-        let started = async || self.fleet.runs("label=event=manual").await.pop();
-        eventually("the manual event has started", started).await.run
     }
 }
 
@@ -60,7 +53,7 @@ concurrency: {group: 'ci-${{ git.branch }}', cancel: true}
 steps: [{name: s, image: i, run: 'true', approval: "${{ event.name == 'push' }}"}]
 "#;
     let (commit, pushed) = world.push_until_asked(&[(FILE, file)]).await;
-    world.start_by_hand("main").await;
+    world.start_by_hand(json!({ "ref": "main" })).await;
     world.ask(pushed, "steps/s/approve").await.ok();
     for context in [PUSH, "longshore/ci (manual)"] {
         assert_eq!(world.verdict(&commit, context).await, "success");
@@ -98,7 +91,7 @@ steps: [{name: plain, run: 'true'}, {name: secret, run: 'true', secrets: [REGIST
     let steps = json!(world.run(&world.push("dependabot/npm/pad", &[(FILE, file)]).await).await.steps);
     assert_eq!(steps[0]["outcome"]["kind"], "passed");
     assert!(steps[1]["outcome"]["reason"].as_str().unwrap().contains("Dependabot's branches get none"), "{steps}");
-    let by_hand = world.start_by_hand("dependabot/npm/pad").await;
+    let by_hand = world.start_by_hand(json!({ "ref": "dependabot/npm/pad" })).await;
     assert_eq!(world.fleet.settled(by_hand).await.summary.outcome, Some(RunOutcome::Passed));
     world.fleet.check_and_stop().await;
 }

@@ -1,10 +1,8 @@
 //! How pipeline files become runs.
 
-use longshore_memory_fleet::eventually;
-use longshore_wire::repositories::trigger::Trigger;
 use serde_json::json;
 
-use crate::world::{FILE, World};
+use crate::world::{FILE, PUSH, World};
 
 #[tokio::test]
 async fn a_push_runs_with_the_files_of_its_commit_and_gets_a_status() {
@@ -16,7 +14,7 @@ async fn a_push_runs_with_the_files_of_its_commit_and_gets_a_status() {
     assert_eq!(world.fleet.log(run.run, "a").await, "hello");
     assert_eq!((&*run.labels["branch"], &run.labels["commit"]), ("main", &event.commit));
     assert_eq!(run.tenant, world.view().await.repository.tenant);
-    assert_eq!(world.verdict(&event.commit, "longshore/ci (push)").await, "success");
+    assert_eq!(world.verdict(&event.commit, PUSH).await, "success");
     assert!(event.files_checked);
     world.fleet.check_and_stop().await;
 }
@@ -32,12 +30,7 @@ steps:
 - {name: a, image: i, run: echo $TEXT, env: {TEXT: '${{ parameters.word }} ${{ git.branch }} ${{ event.name }}'}}
 ";
     let push = world.push("main", &[(FILE, file)]).await;
-    world.fleet.post(&world.path("/events"), &json!({ "file": "ci.yaml", "parameters": { "word": "b" } })).await.ok();
-    let started = async || {
-        let list = world.fleet.get(&world.path("/events")).await.json();
-        serde_json::from_value::<Trigger>(list["events"][0].clone()).unwrap().started.pop()
-    };
-    let run = eventually("the manual event has started", started).await.run.unwrap();
+    let run = world.start_by_hand(json!({ "parameters": { "word": "b" } })).await;
     assert_eq!(world.fleet.settled(run).await.summary.labels["commit"], push.commit);
     assert_eq!(world.fleet.log(run, "a").await, "b main manual\n");
     world.fleet.check_and_stop().await;

@@ -84,7 +84,7 @@ impl World {
     pub(crate) async fn push_and_start(&self, branch: &str, files: &[(&str, &str)]) -> (Trigger, RunId) {
         let name = format!("refs/heads/{branch}");
         let commit = self.commit(&name, files);
-        self.deliver("push", &json!({ "ref": name, "after": commit })).await;
+        self.deliver_push(&name, &commit).await;
         let event = self.event(&name, &commit).await;
         let run = event.started[0].run.unwrap_or_else(|| panic!("{event:?} has no run"));
         (event, run)
@@ -98,7 +98,7 @@ impl World {
 
     /// Like [`push`](Self::push), for a ref that the test has moved itself.
     pub(crate) async fn announce(&self, name: &str, commit: &str) -> Trigger {
-        self.deliver("push", &json!({ "ref": name, "after": commit })).await;
+        self.deliver_push(name, commit).await;
         self.processed(name, commit).await
     }
 
@@ -124,6 +124,14 @@ impl World {
         self.app.git.set_ref(&name, commit);
         self.deliver("pull_request", &json!({ "action": "opened", "number": number })).await;
         self.processed(&name, commit).await
+    }
+
+    /// Starts the file by hand, and returns its run. `request` has the other fields of the request.
+    pub(crate) async fn start_by_hand(&self, mut request: Value) -> RunId {
+        request["file"] = json!("ci.yaml");
+        self.fleet.post(&self.path("/events"), &request).await.ok();
+        let started = async || self.fleet.runs("label=event=manual").await.pop();
+        eventually("the manual event has started", started).await.run
     }
 
     /// Gives a pull request another base branch.
@@ -156,6 +164,10 @@ impl World {
         let commit = self.app.git.commit("refs/scratch/next", files);
         self.app.git.set_ref(name, &commit);
         commit
+    }
+
+    async fn deliver_push(&self, name: &str, commit: &str) {
+        self.deliver("push", &json!({ "ref": name, "after": commit })).await;
     }
 
     async fn deliver(&self, event: &str, body: &Value) {
