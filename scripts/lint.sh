@@ -6,7 +6,7 @@ set -euo pipefail
 . "$(dirname "$0")/lib/common.sh"
 cd "$root"
 
-"$root/scripts/setup.sh" lint
+"$root/scripts/setup.sh" clippy
 
 advisories() {
     local out rc=0
@@ -101,24 +101,37 @@ simulated_sources() {
 
 mypy() { "$cache/sandboxes-inspect/bin/mypy" --strict --cache-dir "$cache/sandboxes-inspect/mypy-cache" "$@"; }
 
-set -x
-cargo fmt --all --check
-cargo clippy --workspace --all-targets --locked -- -D warnings
-# Check this crate again on its own, because it is the only one whose code differs without the simulator's feature.
-cargo clippy --package longshore-protocol --all-targets --locked -- -D warnings
-shellcheck -x -a scripts/*.sh .ci/run ./*/tests/*/make.sh ./*/tests/*/*/make.sh tests/web/*/record.sh coordinator/*/src/scripts/*.sh
-biome ci --error-on-warnings
-ruff check --quiet
-ruff format --check --quiet
-# Installing Harbor takes minutes and a newer Python, so mypy only reads its sources.
-MYPYPATH=$cache/sandboxes-harbor-sources mypy --python-version 3.12 --native-parser --follow-imports silent \
-    integrations/python/longshore integrations/inspect/longshore_inspect
-mypy --ignore-missing-imports --scripts-are-modules templates/code-interpreter/*.py tests/run tests/mutants
-cargo deny --color never check --hide-inclusion-graph bans licenses sources
-{ set +x; } 2>/dev/null
-simulated_sources
-no_simulation
-one_build
-layers
-breaches_apply
+check_rust() {
+    set -x
+    cargo fmt --all --check
+    cargo clippy --workspace --all-targets --locked -- -D warnings
+    # Check this crate again on its own, because it is the only one whose code differs without the simulator's feature.
+    cargo clippy --package longshore-protocol --all-targets --locked -- -D warnings
+}
+
+check_the_rest() {
+    "$root/scripts/setup.sh" lint
+    set -x
+    shellcheck -x -a scripts/*.sh .ci/run ./*/tests/*/make.sh ./*/tests/*/*/make.sh tests/web/*/record.sh coordinator/*/src/scripts/*.sh
+    biome ci --error-on-warnings
+    ruff check --quiet
+    ruff format --check --quiet
+    # Installing Harbor takes minutes and a newer Python, so mypy only reads its sources.
+    MYPYPATH=$cache/sandboxes-harbor-sources mypy --python-version 3.12 --native-parser --follow-imports silent \
+        integrations/python/longshore integrations/inspect/longshore_inspect
+    mypy --ignore-missing-imports --scripts-are-modules templates/code-interpreter/*.py tests/run tests/mutants
+    cargo deny --color never check --hide-inclusion-graph bans licenses sources
+    { set +x; } 2>/dev/null
+    simulated_sources
+    no_simulation
+    one_build
+    layers
+    breaches_apply
+}
+
+# Clippy runs beside the other checks and their installation, which leave a processor idle. Its output follows theirs.
+check_rust 2>&1 | {
+    check_the_rest </dev/null
+    cat
+}
 advisories

@@ -53,7 +53,8 @@
 #   setup.sh package cargo-deb
 #   setup.sh packages
 #                    cargo-deb, what demo needs, and systemd-analyze
-#   setup.sh lint    rustfmt, clippy, shellcheck, cargo-deny, Biome, Ruff, and mypy with what our providers import
+#   setup.sh clippy  rustfmt, clippy, and the Debian packages of lint
+#   setup.sh lint    what clippy needs, cargo-deny, Biome, Ruff, and mypy with what our providers import
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
 . "$(dirname "$0")/lib/common.sh"
@@ -645,10 +646,13 @@ case ${1:-} in
     data-libraries) install_python_packages scores-libraries ;;
     package) install_cargo_deb ;;
     mutants) install_nextest; have cargo-mutants || from_crates cargo-mutants "$cargo_mutants_version" --debug ;;
-    lint)
+    clippy)
         # shellcheck disable=SC2046
         install_packages $(lint_needs | missing_packages)
         install_rust_components
+        ;;
+    lint)
+        "$root/scripts/setup.sh" clippy
         install_cargo_deny
         install_web_linters
         install_python_packages sandboxes-inspect

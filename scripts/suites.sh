@@ -180,8 +180,8 @@ taken=$(mktemp -d "$results/taken.XXXX")
 
 trap interrupt INT TERM HUP
 if [ -z "$part" ]; then
-    # Install the linters first, because the lint suite is waiting for them.
-    scripts/setup.sh lint || true
+    # Install these first, because the lint suite is waiting for them.
+    scripts/setup.sh clippy || true
     # In the background, sudo cannot ask for a password.
     if [ "$(id -u)" = 0 ]; then beside install install_ahead; else install_ahead || true; fi
 fi
