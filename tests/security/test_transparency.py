@@ -138,7 +138,7 @@ def results(text):
 
 def case(client, network):
     marks = [pytest.mark.short] if client == "curl" and network != "gVisor" else []
-    # pip needs about a second to start, for each request.
+    # pip starts anew for each request, which makes its cases slow.
     marks += [pytest.mark.sampled("network")] if client == "pip" else []
     return pytest.param(client, network, marks=marks)
 
