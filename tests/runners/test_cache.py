@@ -49,7 +49,7 @@ def test_a_job_without_a_cache_erases_nothing(fleet, app, tmp_path):
     assert notes(app.passes(workflow(a=job(*restores("key"))))["a"]) == ["saved"]
 
 
-def test_entries_have_the_scope_of_the_ref_that_gitea_names(gitea, fleet, app, tmp_path):
+def test_entries_have_the_scope_of_the_ref_that_gitea_names(fleet, app, tmp_path):
     def look_and_save(name):
         """Notes who has saved three keys and the newest of all, and then saves two of them."""
         looks = [step for keys in ["main", "base", "shared", "none shar"] for step in restores(keys)]
@@ -66,8 +66,7 @@ def test_entries_have_the_scope_of_the_ref_that_gitea_names(gitea, fleet, app, t
     # The base branch's workflow runs after each job of the pull request, with the repository's secrets.
     target = {"on": {"pull_request_target": {"types": ["closed"]}}, "jobs": {"target": job(*restores("shared"))}}
     app.push({".github/workflows/target.yaml": target} | workflow("delete", a=job("true")), to="base")
-    fork = App(gitea, tmp_path, gitea.user("stranger"), fork_of=app)
-    app.api("PUT", f"/collaborators/{fork.owner}", {"permission": "write"})
+    fork = app.fork(tmp_path)
     fork.git("pull", "--quiet", fork.remote, "base")
     first = fork.push(workflow("pull_request", a=look_and_save("poison")))
     number = fork.open_pull(app, "main", into="base")

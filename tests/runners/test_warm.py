@@ -8,7 +8,7 @@ import tarfile
 
 import pytest
 
-from .workflows import App, Files, action, job, notes, workflow
+from .workflows import Files, action, job, notes, workflow
 
 KEPT = "~/.npm/_cacache/content-v2 ~/own"
 # Their tools trust what they find there by its name or its age.
@@ -29,14 +29,13 @@ def writes(name):
 
 
 @pytest.mark.short
-def test_only_a_passed_push_to_the_default_branch_leaves_files_and_never_a_login(gitea, fleet, app, tmp_path):
+def test_only_a_passed_push_to_the_default_branch_leaves_files_and_never_a_login(fleet, app, tmp_path):
     fleet.set_labels(small={"warm": ["~/own"]})
     app.passes(workflow(write=writes("trusted")))
     fleet.await_rest()
 
-    # Gitea asks for no approval of a collaborator's workflow. The fork's branch has the default branch's name.
-    fork = App(gitea, tmp_path, gitea.user("stranger"), fork_of=app)
-    app.api("PUT", f"/collaborators/{fork.owner}", {"permission": "write"})
+    # The fork's branch has the default branch's name.
+    fork = app.fork(tmp_path)
     pulled = fork.push(workflow("pull_request", write=writes("poison")))
     fork.open_pull(app, "main")
     assert app.ended(pulled)["write"]["conclusion"] == "success"

@@ -118,6 +118,16 @@ class App(Repository):
         self.push({"README": "an app"})
         until("Gitea has seen it", lambda: any(it["content"] for it in self.api("GET", "/activities/feeds")))
 
+    def fork(self, folder):
+        """The fork of a collaborator, whose workflows need no approval. Its first push creates `main`.
+
+        After a push to an existing branch, Gitea can run a pull request twice if it is opened just afterwards.
+        """
+        fork = App(self.gitea, folder, self.gitea.user("stranger"), fork_of=self)
+        self.api("PUT", f"/collaborators/{fork.owner}", {"permission": "write"})
+        fork.api("PATCH", "/branches/main", {"name": "forked"})
+        return fork
+
     def jobs(self, commit=None):
         return [it for it in self.api("GET", "/actions/jobs?limit=50")["jobs"] if commit in (None, it["head_sha"])]
 
