@@ -38,6 +38,9 @@ python_rootfs() {
     script "$to" pip <<<'exec python -m pip "$@"'
 }
 
+# compile_pip ROOT: halves the time of pip's start, for the images in which tests start it often.
+compile_pip() { /usr/bin/python3 -E -m compileall -q -s "$1" -p / "$1"/usr/local/lib/python*/dist-packages/pip; }
+
 postgres_rootfs() {
     local to=$1 home program
     home=$(printf '%s\n' /usr/lib/postgresql/* | sort -V | tail -n 1)
@@ -126,6 +129,7 @@ c_compiler() {
 
 with_python_rootfs() {
     python_rootfs "$1"
+    compile_pip "$1"
     debian_tools "$1"
     c_compiler "$1"
     # `python -m venv` installs pip from these wheels.
@@ -291,7 +295,7 @@ END
 }
 
 # Adds the tools that download packages, and sudo for the user `dev`.
-tools_rootfs() {
+package_tools() {
     local to=$1
     python_rootfs "$to"
     node_rootfs "$to"
@@ -300,6 +304,11 @@ tools_rootfs() {
     mkdir -p "$to"/etc/apt/{apt.conf.d,preferences.d} "$to"/var/{lib/{apt/lists/partial,dpkg},cache/apt/archives/partial}
     touch "$to/var/lib/dpkg/status"
     sudo_for "$to" dev 1500 /tmp /bin/sh
+}
+
+tools_rootfs() {
+    package_tools "$1"
+    compile_pip "$1"
 }
 
 clients_rootfs() {
@@ -330,7 +339,7 @@ END
 
 runner_rootfs() {
     local to=$1
-    tools_rootfs "$to"
+    package_tools "$to"
     rm "$to/usr/bin/cargo"
     copy "$to" /usr/bin/{bash,chown,cp,find,grep,gzip,install,sed,sha256sum,sort,tar,xargs,zstd,zstdmt,unzstd} /usr/{lib,share}/git-core
     install "$(docker_path)" "$to/usr/bin/docker"
