@@ -16,7 +16,9 @@ TARGET = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
 BINARY = os.environ.get("LONGSHORE_TEST_BINARY") or str(TARGET / "debug/longshore")
 BUSYBOX = "longshore-test/busybox:latest"
 ADMIN = "admin-token"
-AS_ROOT = [] if os.geteuid() == 0 else ["sudo", "--preserve-env"]
+# Root must leave no bytecode in the user's cache.
+_SUDO = ["sudo", "--preserve-env", "env", "PYTHONPYCACHEPREFIX=", "PYTHONDONTWRITEBYTECODE=1"]
+AS_ROOT = [] if os.geteuid() == 0 else _SUDO
 # pytest prints the seed at its start, and again after a failure.
 SEED = int(os.environ.get("SEED") or random.randrange(1 << 32))
 # Multiplies the number of cases that the slow random tests draw.
