@@ -131,7 +131,8 @@ check_the_rest() {
 
 # Clippy runs beside the other checks and their installation, which leave a processor idle. Its output follows theirs.
 check_rust 2>&1 | {
-    check_the_rest </dev/null
-    cat
+    exec 3<&0 </dev/null
+    trap 'cat <&3' EXIT
+    check_the_rest
 }
 advisories

@@ -234,13 +234,14 @@ install_packages() (
 # ---- tools that Debian lacks ---------------------------------------------------------
 
 # from_conda PACKAGE VERSION PROGRAM: takes conda-forge's build where there is micromamba, which saves minutes.
-from_conda() {
+from_conda() (
     have micromamba || return 1
+    take_turn conda
     say "installing $1 $2 from conda-forge into $cache/$1"
     micromamba create --quiet --yes --prefix "$cache/$1" --channel conda-forge "$1=$2" >/dev/null || return 1
     mkdir -p "$cache/bin"
     ln -sf "$cache/$1/bin/$3" "$cache/bin/$3"
-}
+)
 
 # from_crates CRATE VERSION FLAGS...
 from_crates() {
