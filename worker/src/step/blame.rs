@@ -37,7 +37,10 @@ pub(super) async fn decide<E: Engine>(context: &Context<E>, task: &mut Task, end
     let is_suspect = end.evidence == Evidence::AgainstCommand
         || (got_its_files && !was_interrupted && !Box::pin(lies_elsewhere(context, task, &end)).await);
     if !is_suspect {
-        return end;
+        let is_explained = end.evidence == Evidence::Outside || end.lacks_input_from.is_some();
+        // Nobody retries an error. One that only coincides with a fault of the fleet would leave its row unscored.
+        let is_undecided = got_its_files && !is_explained && matches!(end.outcome, Outcome::Error { .. });
+        return if is_undecided { End { outcome: Outcome::infra(InfraStage::Prepare, reason), ..end } } else { end };
     }
     if task.started {
         return failed(task, &reason, end).await;

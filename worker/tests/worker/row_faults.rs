@@ -83,6 +83,20 @@ async fn p37_a_row_has_failed_only_if_its_step_starts_in_the_control_and_not_on_
 }
 
 #[tokio::test]
+async fn p37_a_step_that_does_not_start_just_after_an_outage_is_retried() {
+    let mut fleet = Fleet::new().await;
+    let (worker, _) = fleet.started().await;
+    let answer = passed_parent(&mut fleet, Handover::Snapshot).await;
+    let mut job = row(fleet.child("test#1", "true", &answer), "k");
+    job.spec.features.fresh = true;
+    fleet.engine.fail_next("create", outage());
+    fleet.engine.fail_next("start", no_program());
+    let result = fleet.run_job(&job).await.result;
+    assert_eq!((result.outcome.word(), result.row_fault), ("infra", None), "{result:?}");
+    worker.stop().await;
+}
+
+#[tokio::test]
 async fn p37_a_step_that_is_refused_before_it_gets_its_files_needs_no_control() {
     let mut fleet = Fleet::new().await;
     fleet.direct = true;
