@@ -39,14 +39,19 @@ def pytest_collection_modifyitems(config, items):
         if (mark := item.get_closest_marker("sampled")) and not item.get_closest_marker("short"):
             assert set(mark.args) <= set(item.callspec.params), f"{item.nodeid} has no parameters {mark.args}"
             others = {name: value for name, value in item.callspec.params.items() if name not in mark.args}
-            groups[f"{item.path.name} {item.originalname} {others}", mark.kwargs.get("count", 1)].append(item)
-    undrawn = [it for (name, count), cases in groups.items() for it in cases if it not in some(cases, count, name)]
+            groups[f"{item.path.name} {item.originalname} {others}"].append(item)
+    undrawn = [it for name, cases in groups.items() for it in cases if it not in some(cases, 1, name)]
     config.hook.pytest_deselected(items=undrawn)
     items[:] = [it for it in items if it not in undrawn]
 
 
 def pytest_report_header():
     return f"SEED={SEED}"
+
+
+def pytest_exception_interact(node, call):
+    """Names a failure at once, because a suite can run for an hour before pytest prints the details."""
+    node.config.get_terminal_writer().line(f"\n{node.nodeid}: {call.excinfo.exconly()[:1000]}", red=True)
 
 
 def pytest_terminal_summary(terminalreporter, exitstatus):

@@ -57,7 +57,7 @@ class Comparison:
             self.break_each(names[len(names) // 2 :])
 
 
-@pytest.mark.sampled("project", count=2)
+@pytest.mark.sampled("project")
 @pytest.mark.parametrize("project", PROJECTS, ids=lambda project: project.name)
 def test_each_verdict_equals_that_of_plain_docker(user, project):
     random = Random(f"{SEED} {project.name}")

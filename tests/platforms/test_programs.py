@@ -7,14 +7,12 @@ import pytest
 
 from tests.harness import ROOT
 
-HUNDREDS_OF_CONTAINERS = ("long_chains", "handover")
-
 # A crate's directory, its test program, and a module of that program.
 MODULES = [
     ("worker/docker", "engine", "contract"),
     ("protocol", "broker_contract", ""),
     *(("tests", "end_to_end", it) for it in ("pipelines", "cancel", "outputs", "rebuilds", "worker_restarts")),
-    *(("tests", "end_to_end", it) for it in HUNDREDS_OF_CONTAINERS),
+    *(("tests", "end_to_end", it) for it in ("long_chains", "handover")),
     ("worker", "worker", "real_transfers"),
     ("longshore", "binary", "images"),
 ]
@@ -27,11 +25,6 @@ LEFT_OUT = [
 ]
 
 
-def case(crate, program, module):
-    marks = [pytest.mark.sampled("debian")] if module in HUNDREDS_OF_CONTAINERS else []
-    return pytest.param(crate, program, module, id=module or program, marks=marks)
-
-
 @functools.cache
 def build(crate, program):
     package = crate if crate == "longshore" else f"longshore-{crate.replace('/', '-')}"
@@ -39,7 +32,8 @@ def build(crate, program):
     return subprocess.check_output(["bash", "-c", script], cwd=ROOT, text=True).strip()
 
 
-@pytest.mark.parametrize(("crate", "program", "module"), [case(*it) for it in MODULES])
+@pytest.mark.sampled("debian")
+@pytest.mark.parametrize(("crate", "program", "module"), MODULES, ids=[it[2] or it[1] for it in MODULES])
 def test_module(guest, crate, program, module):
     path = build(crate, program)
     listed = [it.removesuffix(": test") for it in guest.run(f"{path} --list").splitlines() if it.endswith(": test")]

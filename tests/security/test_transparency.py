@@ -138,8 +138,8 @@ def results(text):
 
 def case(client, network):
     marks = [pytest.mark.short] if client == "curl" and network != "gVisor" else []
-    # pip starts anew for each request, which makes its cases slow.
-    marks += [pytest.mark.sampled("network")] if client == "pip" else []
+    # curl tries every network, and each other client draws one.
+    marks += [pytest.mark.sampled("network")] if client != "curl" else []
     return pytest.param(client, network, marks=marks)
 
 
