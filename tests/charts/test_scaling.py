@@ -65,7 +65,8 @@ def test_a_pool_scales_by_the_wait_of_its_steps_and_not_by_busy_workers(install,
         return ask(trigger(pool)["serverAddress"], trigger(pool)["query"])
 
     def asks_for_more() -> bool:
-        [seconds] = wait()
+        # A scrape that times out leaves no series until the next one.
+        [seconds] = wait() or [0]
         return seconds > float(trigger("default")["threshold"])
 
     with prometheus(tmp_path, port, coordinator):
@@ -74,13 +75,13 @@ def test_a_pool_scales_by_the_wait_of_its_steps_and_not_by_busy_workers(install,
         until("nothing waits", lambda: wait() == [0])
         long = client.submit({"run": "exec sleep 600"})
         until("the scaler asks for more", asks_for_more)
-        assert wait("other") == [0]
+        until("nothing waits in the other pool", lambda: wait("other") == [0])
 
         worker = node.start_worker()
         until("the slot is busy", lambda: ask(url, 'longshore_pool_slots{pool="default",state="busy"}') == [1])
         # At 0, KEDA would remove the worker under the running step.
         until("the pool counts as in use", lambda: wait() == [0.001])
-        assert wait("other") == [0]
+        until("nothing waits in the other pool", lambda: wait("other") == [0])
 
         short = client.submit({"run": "true"})
         until("the scaler asks for more", asks_for_more)

@@ -51,7 +51,9 @@ def on_both(fleet, task_image):
         how = {"cwd": fleet.home, "env": fleet.env | QUIET | {"HOME": str(fleet.home)}, "text": True}
         expected = run([], lambda: None, how)
         if left := docker("ps", "--all", "--quiet").split():
-            docker("rm", "--force", *left)
+            # The Engine refuses this for a container that it is already removing.
+            subprocess.run(["docker", "--host", services.engine(), "rm", "--force", *left], check=False)
+        until("the Engine has removed the containers", lambda: not docker("ps", "--all", "--quiet"))
         for engine in (services.engine(), services.engine(2)):
             fleet.worker(ADMIN, "--docker", engine, "--host-memory", f"{COUNT // 2}GiB")
         assert run([fleet.binary, "docker", "--ignore-cap", "SYS_ADMIN", "--"], fleet.kill_coordinator, how) == expected

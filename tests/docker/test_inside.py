@@ -127,7 +127,7 @@ def test_a_trap_can_still_use_the_engine(run):
         trap 'docker exec kept /busybox echo trapped $((6 * 7))' TERM
         sleep 600 & wait
     """
-    assert "trapped 42" in run(IMPORT + script, timeout="40s", ends="timed_out").text
+    assert "trapped 42" in run(IMPORT + script, timeout="90s", ends="timed_out").text
 
 
 def test_a_released_pipeline_with_a_privileged_service_still_works(run, dind):

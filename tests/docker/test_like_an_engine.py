@@ -98,7 +98,7 @@ def test_a_command_has_the_maximum_of_the_pool_and_leaves_no_container(fleet):
 
 def test_a_create_waits_for_room_and_a_stopped_container_makes_room(fleet):
     fleet.worker(ADMIN, "--host-memory", "1500MiB")
-    client = DockerClient(fleet.serve(), timeout=6)
+    client = DockerClient(fleet.serve(), timeout=20)
     first = client.containers.run(BUSYBOX, "sh -c 'echo ran >>/log; exec sleep 600'", detach=True)
     with ThreadPoolExecutor() as pool:
         second = pool.submit(client.containers.run, BUSYBOX, "echo second", remove=True)

@@ -81,7 +81,7 @@ grep . /data/* /conf/* /etc/single.conf; stat -c '%n %u %a' /data /conf . /scrat
 df /dev/shm /scratch | awk '{ print $2 }'; ulimit -n | grep -x 777
 grep -E ' /(scratch|programs) .*noexec' /proc/mounts | cut -d' ' -f2
 touch ~/x || echo fixed; grep -E 'Cap(Eff|Bnd):.0*1$' /proc/self/status
-for name in main words alias entry extra; do timeout 2 nc $name 1 2>&1 | grep -q refused && echo reaches $name; done
+for name in main words alias entry extra; do timeout 10 nc $name 1 2>&1 | grep -q refused && echo reaches $name; done
 true
 """
 

@@ -35,6 +35,7 @@ INSTALL_LOCK = true
 PASSWORD_HASH_ALGO = bcrypt$4
 [webhook]
 ALLOWED_HOST_LIST = loopback
+DELIVER_TIMEOUT = 60
 [cron.update_checker]
 ENABLED = false
 [actions]

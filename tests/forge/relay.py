@@ -2,6 +2,7 @@
 
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from urllib.parse import urlsplit
 
 import requests
 
@@ -14,6 +15,12 @@ class Relay(ThreadingHTTPServer):
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.open.set()
         threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def intercept(self, repository, *events):
+        """Points the webhook of a connected repository here, for these events."""
+        [hook] = repository.api("GET", "/hooks")
+        url = self.url + urlsplit(hook["config"]["url"]).path
+        repository.api("PATCH", f"/hooks/{hook['id']}", {"config": {"url": url}, "events": events})
 
     def __exit__(self, *_):
         self.shutdown()

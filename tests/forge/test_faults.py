@@ -41,22 +41,20 @@ def test_a_repository_that_cannot_be_used_is_not_added(gitea, fleet, tmp_path):
     assert own.name not in fleet.ok("repo", "list", token=fleet.token("other"))
     fleet.ok("repo", "remove", own.name)
     assert own.api("GET", "/hooks") == []
-    assert good.encode() not in b"".join(it.read_bytes() for it in fleet.home.glob("**/*.db*"))
+    stored = b"".join(it.read_bytes() for it in fleet.home.glob("state/coordinator/*.db*"))
+    assert stored and good.encode() not in stored
 
 
 @pytest.mark.short
 def test_wrong_replayed_and_huge_deliveries_start_nothing(fleet, app):
     with Relay(lambda: [fleet.url]) as relay:
-        [hook] = app.api("GET", "/hooks")
-        url = hook["config"]["url"]
-        app.api(
-            "PATCH", f"/hooks/{hook['id']}", {"config": {"url": url.replace(fleet.url, relay.url)}, "events": ["push"]}
-        )
+        relay.intercept(app, "push")
         first = app.push({CI: pipeline("push", "true")})
         app.status(first)
         app.status(app.push({"a": ""}))
         headers, body = next(it for it in relay.seen if first.encode() in it[1])
 
+    url = app.view["webhook"]
     assert requests.post(url, headers=headers, data=body, timeout=60).status_code == 200
     fleet.noted(app.view, "replay", "came again")
     assert requests.post(url, headers=headers, data=body + b" ", timeout=60).status_code == 401
@@ -67,12 +65,12 @@ def test_wrong_replayed_and_huge_deliveries_start_nothing(fleet, app):
 
 
 def test_a_forced_push_a_commit_that_is_gone_and_a_deleted_branch(fleet, app):
+    # By default, a new webhook is backed by polls, and one of them could find the commit before it is gone.
+    fleet.connect(app, "--poll", "1h")
     base = app.push({CI: pipeline("push", "cat n"), "n": "base"}, to="work")
     app.status(base)
     with Relay(lambda: [fleet.url]) as relay:
-        [hook] = app.api("GET", "/hooks")
-        url = hook["config"]["url"].replace(fleet.url, relay.url)
-        app.api("PATCH", f"/hooks/{hook['id']}", {"config": {"url": url}, "events": ["push", "delete"]})
+        relay.intercept(app, "push", "delete")
         relay.open.clear()
         gone = app.push({"n": "gone"}, to="work")
         app.git("reset", "--quiet", "--hard", "HEAD~2")

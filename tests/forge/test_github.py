@@ -68,7 +68,8 @@ def test_all_published_payloads_are_read(fleet, github):
 
 
 def test_rate_limits_and_outages_delay_statuses_and_lose_none(fleet, github):
-    view = fleet.add(github.address, TOKEN)
+    # To the mock, a poll that is under way during a refusal would look like a client that ignores the limit.
+    view = fleet.add(github.address, TOKEN, "--poll", "1h")
     used_up = lambda: {"X-RateLimit-Remaining": 0, "X-RateLimit-Reset": int(time.time()) + 3}  # noqa: E731
     github.refusals = [(429, lambda: {"Retry-After": 1}), (503, None), (403, used_up), (500, None)]
     commit = push(github, {CI: pipeline("push", {"name": "long " * 19 + "🚢", "run": "false"}, statuses="steps")})

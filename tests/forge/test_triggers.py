@@ -43,6 +43,8 @@ def test_a_push_and_a_tag_end_with_their_statuses(fleet, app):
 
 
 def test_each_of_several_quick_pushes_has_its_run(fleet, app):
+    # A poll sees only the newest commit, and could overtake the delivery of an earlier one.
+    fleet.connect(app, "--poll", "1h")
     commits = [app.push({CI: pipeline("push", "cat n"), "n": str(n)}) for n in range(4)]
     assert [fleet.log(app.status(commit)) for commit in commits] == [["0"], ["1"], ["2"], ["3"]]
     skipped = app.push({"n": "4"}, message="Only words [skip ci]")
@@ -123,23 +125,28 @@ def test_a_person_starts_a_pipeline_with_parameters(fleet, app):
 
 
 @pytest.fixture(scope="session")
-def nightly(gitea, fleet, tmp_path_factory):
+def nightly(gitea, tmp_path_factory):
+    """A repository and its own fleet. On the shared fleet, its runs would change what `last` means."""
+    fleet = Fleet(tmp_path_factory.mktemp("fleet")).serve()
     repository = Repository(gitea, tmp_path_factory.mktemp("nightly"), gitea.user("owner"))
     every_minute = [{"cron": "* * * * *", "timezone": "Asia/Kathmandu"}, {"cron": "0-59 * * * *"}]
     repository.commit_id = repository.push({CI: pipeline({"schedule": every_minute}, TELL)})
     fleet.connect(repository)
-    yield repository
+    yield fleet, repository
     fleet.call("repo", "remove", repository.name)
+    fleet.stop()
 
 
-def test_a_schedule_is_read(fleet, nightly):
-    until("it has a time", lambda: "ci.yaml  next at " in fleet.ok("repo", "show", nightly.name))
+def test_a_schedule_is_read(nightly):
+    fleet, app = nightly
+    until("it has a time", lambda: "ci.yaml  next at " in fleet.ok("repo", "show", app.name))
 
 
-def test_a_schedule_fires_once(fleet, nightly):
-    status = nightly.status(nightly.commit_id, "ci (schedule)")
+def test_a_schedule_fires_once(nightly):
+    fleet, app = nightly
+    status = app.status(app.commit_id, "ci (schedule)")
     assert fleet.log(status)[0].startswith("name=schedule ref=refs/heads/main branch=main")
-    events = fleet.get(f"/v1/repositories/{nightly.view['id']}/events").json()["events"]
+    events = fleet.get(f"/v1/repositories/{app.view['id']}/events").json()["events"]
     minutes = [it["at_ms"] // 60_000 for it in events if it["event"] == "schedule"]
     assert minutes == sorted(set(minutes), reverse=True)
 

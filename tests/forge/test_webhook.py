@@ -15,9 +15,7 @@ def test_a_silent_webhook_is_noted_and_polls_stand_in_for_it(gitea, fleet, tmp_p
     until("Gitea is done with the push", lambda: '"Commits"' in str(app.api("GET", "/activities/feeds")))
     view = fleet.connect(app)
     with Relay(lambda: targets) as relay:
-        [hook] = app.api("GET", "/hooks")
-        url = view["webhook"].replace(fleet.url, relay.url)
-        app.api("PATCH", f"/hooks/{hook['id']}", {"config": {"url": url}, "events": ["push"]})
+        relay.intercept(app, "push")
         until("it is fetched", lambda: fleet.get(f"/v1/repositories/{view['id']}").json()["overview"]["commit"])
         began = time.monotonic()
         fleet.event(view, app.push({"a": ""}))

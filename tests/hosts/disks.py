@@ -104,6 +104,10 @@ class Host:
     def docker(self, *args):
         return as_root("docker", "--host", self.engine, *args)
 
+    def wait_for_removals(self):
+        containers = ["ps", "--all", "--quiet", "--filter", r"name=\.[0-9a-f]{32}\."]
+        until("the steps' containers are gone", lambda: not self.docker(*containers))
+
     def images(self, pattern):
         return self.docker("images", "--format", "{{.Repository}}:{{.Tag}}", pattern).split()
 

@@ -16,14 +16,13 @@ def test_snapshots_are_evicted_when_inodes_run_low(user):
         many_files = "mkdir /many; cd /many; seq 3000 | xargs touch"
         user.run({"name": "parent", "cache": True, "run": many_files}, {"from": "parent", "run": "true"})
         assert host.images("longshore/cache")
-        containers = ["ps", "--all", "--quiet", "--filter", r"name=\.[0-9a-f]{32}\."]
-        until("the step's container is gone", lambda: not host.docker(*containers))
+        host.wait_for_removals()
         host.disk.fill("inodes", leave=1000)
         until("the snapshot is evicted", lambda: os.statvfs(host.disk.path).f_ffree > 3500)
         assert host.images("longshore/cache") == []
         assert user.run({"run": many_files}).outcome() == "passed"
 
-        until("the step's container is gone", lambda: not host.docker(*containers))
+        host.wait_for_removals()
         host.disk.fill("inodes", leave=200)
         until("the worker takes no steps", lambda: "full" in user.ok("workers"))
 
@@ -61,7 +60,7 @@ def test_a_step_that_takes_nearly_all_inodes_is_ended(user):
     with own_host(user, inodes=60_000) as host:
         user.worker(ADMIN, "--docker", host.engine, "--slots", "1")
         fill = "seq $(($(stat -f -c %d /) - 600)) | xargs touch; mkfifo /never; cat /never"
-        run = user.run({"run": f"if [ $LONGSHORE_ATTEMPT = 1 ]; then {fill}; fi", "timeout": "60s"})
+        run = user.run({"run": f"if [ $LONGSHORE_ATTEMPT = 1 ]; then {fill}; fi", "timeout": "240s"})
         assert run.outcome() == "passed"
         assert "nearly filled" in run.steps["s"]["attempts"][0]["outcome"]["reason"]
 

@@ -35,6 +35,7 @@ def prefix_of(worker, host):
     ("store", "worker"), [("overlay2", "root"), ("overlay2", "user"), ("overlay2", "blind"), ("containerd", "root")]
 )
 def test_a_reported_snapshot_survives(user, store, worker):
+    user.env["LONGSHORE_LEASE"] = "120"  # the host must be back before its worker counts as lost
     with own_host(user, store) as host:
         host.start_worker(prefix=prefix_of(worker, host))
         wait = "if [ $LONGSHORE_ATTEMPT = 1 ]; then echo waiting >&2; mkfifo /never; cat /never; fi; "
@@ -130,6 +131,7 @@ def test_an_image_whose_pull_was_cut_before_it_got_its_name_is_pulled_again(user
     ):
         host.start_worker(engine=f"unix://{proxy.server_address}")
         user.run({"run": "true"})
+        host.wait_for_removals()  # each of them syncs the disk
         names, earlier_names = host.disk.path / "data/docker-3/image/overlay2/repositories.json", user.home / "names"
         as_root("cp", names, earlier_names)
         image = registry.push("app", "whole", [small_layer("second")])
@@ -163,6 +165,7 @@ def test_no_step_sees_the_layers_of_half_a_pull(user, store, worker):
     with own_host(user, store) as host, running_registry(user.home) as registry:
         host.start_worker(prefix=prefix_of(worker, host))
         user.run({"run": "true"})
+        host.wait_for_removals()  # each of them syncs the disk
         step = {"image": registry.push("app", "whole", upper), "run": "echo saw-$(cat /version /second)"}
         sibling = step | {"image": registry.push("sibling", "whole"), "run": "echo saw-$(cat /version)"}
         registry.held_layer = upper[-1]
@@ -201,7 +204,8 @@ def test_no_step_sees_the_layers_of_half_a_load(user, store, snapshots):
         user.ok("submit", user.file(parent, slow, child | {"from": "slow"}))
         until("the first layer is registered", lambda: host.sizes("begun"))
         host.cut_power()
-        assert host.sizes("numbers") == [0]
+        # A worker that unpacks the layers itself syncs the disk every second.
+        assert snapshots == "auto" or host.sizes("numbers") == [0]
         user.ok("cancel", "last")
 
         host.start_worker("--snapshots", snapshots)

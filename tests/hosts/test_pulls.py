@@ -271,7 +271,8 @@ def test_rows_wait_for_a_registry_that_answers_429(user, registry, images):
     run = wait_out_the_limit(user, registry)
     assert "charged to the fleet" not in user.ok("why", run, "s", "--row", "r0")
     print(f"{registry.statuses.count(429)} requests were refused")
-    assert registry.statuses.count(429) < 2 * len(rows)
+    # A pull makes two requests. Each image is tried once, and the rest are probes.
+    assert registry.statuses.count(429) < 2 * (images - 1 + len(rows))
 
 
 @pytest.mark.parametrize("use", USES)

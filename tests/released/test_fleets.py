@@ -69,7 +69,7 @@ def test_its_worker_gets_no_build_that_begins_with_another_built_image(user, old
     tools = {"name": "b", "run": "x", "image": {"build": "app", "file": "Tools", "name": "tools"}}
     using(user, BINARY).ok("submit", user.file({"run": "x", "image": {"build": "app"}}, tools))
     unknown = "an image that begins with another built image, which the workers of pool default do not know"
-    assert unknown in user.ok("why", "last", "s")
+    until("`why` names what the worker lacks", lambda: unknown in user.ok("why", "last", "s"))
 
 
 @pytest.mark.parametrize(("store", "token"), [("sqlite", None), ("postgres", ADMIN)])

@@ -17,13 +17,13 @@ V1 = {"env": {"ACTIONS_CACHE_SERVICE_V2": ""}}
 @pytest.fixture(scope="module")
 def fleet(tmp_path_factory):
     """Its cleanups delete every blob that nothing refers to."""
-    own = RunnerFleet(tmp_path_factory.mktemp("fleet"), "--keep-uploads", "5s").start_worker()
+    own = RunnerFleet(tmp_path_factory.mktemp("fleet"), "--keep-uploads", "20s").start_worker()
     yield own
     own.stop()
 
 
 def blobs(fleet):
-    return {path for path in fleet.home.rglob("blobs/??/*") if re.fullmatch("[0-9a-f]{64}", path.name)}
+    return {path for path in fleet.home.glob("state/*/blobs/??/*") if re.fullmatch("[0-9a-f]{64}", path.name)}
 
 
 @pytest.mark.short

@@ -74,8 +74,9 @@ def test_a_cancel_frees_a_sandbox_that_its_tenant_cannot_enter(fleet, app):
     # Gitea cancels a branch's run at the next push.
     app.push(workflow(other=job("true", on="windows")))
     assert app.ended(commit)["long"]["conclusion"] == "cancelled"
-    until("the sandbox is gone", lambda: not containers(), seconds=30)
-    assert outcomes(fleet, app) == ["cancelled"]
+    until("the sandbox is gone", lambda: not containers(), seconds=45)
+    # If the runner was slow to take its job, a second one has started.
+    assert set(outcomes(fleet, app)) == {"cancelled"}
     fleet.shows(app, "no label matches `runs-on: [windows]`")
 
 

@@ -86,4 +86,5 @@ class Fleet(Longshore):
         """How many different workers have run the most recent sandboxes."""
         runs = [run["run"] for run in self.sandbox_runs() if run["name"] == "sandbox"]
         steps = [self.json("show", run, token=ADMIN)[0]["steps"][0] for run in runs]
-        return len({step["attempts"][-1]["worker"] for step in steps})
+        # A request that has timed out in the queue has no worker.
+        return len({attempt["worker"] for step in steps for attempt in step["attempts"]} - {None})

@@ -64,7 +64,7 @@ def test_a_kill_ends_the_whole_tree(box):
 
 def test_a_child_that_holds_the_output_blocks_nothing_and_lives_on(box):
     child = out(box, "sleep 600 & echo $!")
-    assert out(box, "pgrep sleep") == child
+    until("the child sleeps", lambda: out(box, "pgrep sleep; true") == child)
 
 
 def test_a_command_that_is_killed_for_memory_says_so(box):
@@ -93,7 +93,7 @@ def test_much_output_arrives_whole_and_in_order(box):
 def test_a_flood_is_ended_with_its_limit(box):
     with pytest.raises(SandboxException, match="more than 128 MiB"):
         box.commands.run("exec yes", timeout=0)
-    assert out(box, "pgrep -x yes; true") == ""
+    until("it has ended", lambda: out(box, "pgrep -x yes; true") == "")
 
 
 def test_a_late_connect_is_told_what_it_has_missed_and_ends_with_its_own_timeout(box):

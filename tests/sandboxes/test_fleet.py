@@ -62,11 +62,12 @@ def test_the_page_and_the_metrics_have_it(fleet, box):
 
 
 def test_a_tenant_gets_429_at_its_limit_and_room_after_a_kill(new_fleet):
-    new_fleet("--limit", "runs=1").start_worker()
+    fleet = new_fleet("--limit", "runs=1").start_worker()
     first = Sandbox.create()
     with pytest.raises(RateLimitException):
         Sandbox.create()
     first.kill()
+    until("its run has ended", lambda: fleet.sandbox_runs()[0].get("outcome"))
     Sandbox.create().kill()
 
 

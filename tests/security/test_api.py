@@ -112,8 +112,8 @@ def test_the_audit_log_says_who_did_what(longshore):
 
 
 def test_a_token_expires_with_its_sessions(longshore):
-    """Tokens expire | a token of three seconds, and its session"""
-    token = longshore.coordinator().token("short", "--expires", "3s")
+    """Tokens expire | a token of 15 seconds, and its session"""
+    token = longshore.coordinator().token("short", "--expires", "15s")
     browser = requests.Session()
     assert browser.post(longshore.url + "/sign-in", {"token": token}, timeout=TIMEOUT_S).url == longshore.url + "/"
     until("it has expired", lambda: longshore.api("GET", "/v1/runs", token).status_code == 401)

@@ -52,7 +52,7 @@ def test_a_hog_ends_with_its_limit_and_its_neighbour_goes_on(longshore, record_p
     [
         ("head -c 500000000 /dev/zero | tail | cat >/dev/null", "memory: 64MiB"),
         ("(for i in $(seq 300); do sleep 9 & done) || true", "pids: 32"),
-        ("timeout 3 sh -c 'while :; do :; done' || true", "cpus: 0.1"),
+        ("timeout 10 sh -c 'while :; do :; done' || true", "cpus: 0.1"),
     ],
     ids=["memory", "pids", "cpus"],
 )

@@ -171,8 +171,12 @@ def test_a_workers_token_gets_no_blob_beyond_its_attempts(fleet):
     run = naming(fleet, fleet.output)
     run["pipeline"]["steps"][0]["spec"]["command"] = {"argv": ["sleep", "60"]}
     run = fleet.api("POST", "/v2/runs", fleet.red, json=run).json()["run"]
+
+    def workers():
+        return [it["worker"] for it in fleet.json("show", run, token=fleet.red)[0]["steps"][0]["attempts"]]
+
+    until("the real worker has the step", lambda: workers() == [worker])
     assert fleet.api("GET", path, fleet.of_worker, own).json()["error"]["code"] == "not_needed"
-    assert fleet.json("show", run, token=fleet.red)[0]["steps"][0]["attempts"][0]["worker"] == worker
     fleet.ok("cancel", run, token=fleet.red)
 
 

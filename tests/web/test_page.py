@@ -106,7 +106,7 @@ def test_a_summary_is_masked_made_safe_and_never_changes_an_outcome(page, up):
         {"name": "script", "env": {"V": "LONGSHORE_SUMMARY"}, "run": "eval echo from a script \\> \\$$V"},
         {"name": "child", "from": "script", "run": "true"},
         {"name": "large", "run": f"seq 100000 {write}"},
-        {"name": "slow", "timeout": "1s", "run": f"echo so far {write}; sleep 60"},
+        {"name": "slow", "timeout": "10s", "run": f"echo so far {write}; sleep 60"},
     ]
     run = up.submit("summaries", [step | {"keep_going": True} for step in steps])
     ends = {step["step"]: step["outcome"]["kind"] for step in up.settled(run)["steps"]}

@@ -137,13 +137,18 @@ impl Scenario {
         run
     }
 
-    /// Like `submit_load`, but also waits until steps of all kinds are running.
+    /// Like `submit_load`, but also waits until steps of all kinds have started.
     pub(crate) async fn start_load(&mut self, secs: u32) -> RunId {
         let id = self.submit_load(secs).await;
         let run = self.fleet.run(id);
         run.prints("long", "line 10\n").await;
         run.prints("chatty", "line 100\n").await;
-        run.until_running("leaf[n=1]").await;
+        // On a busy machine, the leaf may have ended by now.
+        let has_started = |view: &RunView| {
+            let leaf = view.steps.iter().filter(|step| step.step.as_str() == "leaf[n=1]");
+            leaf.flat_map(|step| &step.attempts).any(|attempt| attempt.started_at_ms.is_some())
+        };
+        run.until("leaf[n=1] has started", has_started).await;
         id
     }
 

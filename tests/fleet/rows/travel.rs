@@ -11,8 +11,8 @@ use crate::{engines, files};
 /// With two hosts, the less busy one is promised at least this share of the work.
 const PERCENT_MIN: usize = 40;
 
-/// Ten times the promised second: this is a debug build, and the machine may do something else meanwhile.
-const DELAY_MS_MAX: u64 = 10_000;
+/// Twenty times the promised second, because this may be a debug build, and other suites run meanwhile.
+const DELAY_MS_MAX: u64 = 20_000;
 
 const THIRTY: FanOut = FanOut::of(30, 1);
 

@@ -26,7 +26,8 @@ from .test_inspect import started
 
 # Harbor's own command has a shell above `sleep`, so `kill -9 -1` would end the container in Docker mode.
 MAIN = LIMITS | {"user": "root", "command": "sleep infinity", "tmpfs": f"{SCRATCH}:{SCRATCH_OPTIONS}"}
-TIMEOUTS = f"[agent]\ntimeout_sec = {PATIENCE_S}\n[verifier]\ntimeout_sec = {PATIENCE_S}"
+# In Docker mode, each limit covers several calls of Compose.
+TIMEOUTS = f"[agent]\ntimeout_sec = {3 * PATIENCE_S}\n[verifier]\ntimeout_sec = {3 * PATIENCE_S}"
 OF_BUSYBOX = ComposeConfig(services={"default": {"image": BUSYBOX, "command": "sleep 999"}})
 
 

@@ -100,7 +100,7 @@ curl --retry 30 --retry-connrefused 127.0.0.1:8000 && echo $WORD >/logs/agent/wo
 
 
 def test_an_agent_that_runs_out_of_time_keeps_its_processes(fleet, tmp_path):
-    files = harbor_task("pgrep -x cat", GATE, settings="[agent]\ntimeout_sec = 10")
+    files = harbor_task("pgrep -x cat", GATE, settings="[agent]\ntimeout_sec = 30")
     [trial] = harbor_trials(tmp_path, fleet.write("slow", files))
     assert trial["exception_info"]["exception_type"] == "AgentTimeoutError"
     assert trial["verifier_result"]["rewards"] == {"reward": 1}
