@@ -18,8 +18,7 @@ x-worker: &worker
   <<: *longshore
   # The Engine's socket and data directory belong to root.
   user: "0:0"
-  # With SYS_ADMIN a worker sees what a step has changed, and can use its container again for a sibling.
-  cap_add: [DAC_OVERRIDE, SYS_ADMIN]
+  cap_add: [DAC_OVERRIDE]
   # A worker identifies a step's supervisor by its process id.
   pid: host
   environment:

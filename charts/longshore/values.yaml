@@ -206,10 +206,6 @@ worker:
   # supervisor: no container is kept for a later step, no step survives a restart of its worker, and `exclusive` steps
   # are refused.
   hostPID: true
-  # Gives the worker `CAP_SYS_ADMIN`, with which it sees what a step has changed. Sibling steps can then reuse a
-  # container, one after another, which saves 100 to 200 ms per step. This setting needs `hostPID` and
-  # `docker.dataRoot`.
-  reuseContainers: false
   # With `auto`, a snapshot keeps its container's directory instead of copying it, which saves seconds for each large
   # layer. The worker then mounts the Engine's directories writable, and gets `CAP_SYS_ADMIN` and the
   # capabilities to create any file. This setting needs `hostPID` and `docker.dataRoot`. With `commit`, the worker

@@ -19,23 +19,22 @@ pub enum ContainerUse {
     /// Reuse is off on this worker, because it runs containers without a supervisor or does not keep containers after a
     /// step.
     Disabled,
-    /// The worker cannot read its containers' file system layers, which it needs in order to reset a container.
+    /// The worker cannot give a container a new root, which it needs in order to reset the container.
     NoLayers,
-    /// The earlier row's container was not reset, because its files are committed as a snapshot or kept for a child
-    /// step.
+    /// The step's files may be committed as a snapshot, or kept for a child step.
     FilesKept,
     /// The container was not reused, because an earlier row in it was cancelled or had an infrastructure failure.
     Interrupted,
-    /// An earlier row changed a file that existed only in its container, so there was no original to restore.
+    /// Before 0.5.0: an earlier row changed a file that existed only in its container, so there was no original to restore.
     NoOriginal,
-    /// An earlier row changed a file that has several hard links.
+    /// Before 0.5.0: an earlier row changed a file that has several hard links.
     HardLink,
-    /// An earlier row made a change that cannot be undone exactly, and that no other variant covers.
+    /// Before 0.5.0: an earlier row made a change that cannot be undone exactly, and that no other variant covers.
     Irreversible,
-    /// Undoing a row's changes would have taken longer than creating a new container.
+    /// Before 0.5.0: undoing a row's changes would have taken longer than creating a new container.
     TooMuch,
-    /// After many rows, the container had accumulated so many files to check that creating a new container was faster
-    /// than resetting it.
+    /// Before 0.5.0: after many rows, the container had accumulated so many files to check that creating a new container
+    /// was faster than resetting it.
     Worn,
     /// An earlier row left behind a TCP connection that was still occupying a port.
     PortHeld,
@@ -57,8 +56,8 @@ impl ContainerUse {
             Self::Fresh => "the step has `fresh: true`",
             Self::Unshared => "the step has `services`, `gpus` or `entrypoint: true`",
             Self::Disabled => "the worker has no supervisor, or `--parked 0`",
-            Self::NoLayers => "the worker cannot read the Engine's layers (see `longshore doctor`)",
-            Self::FilesKept => "a row's files were kept as a snapshot or for a child",
+            Self::NoLayers => "the worker cannot reset containers (see `longshore doctor`)",
+            Self::FilesKept => "the step's files are kept as a snapshot or for a child",
             Self::Interrupted => "an earlier row was cancelled or ended as `infra`",
             Self::NoOriginal => "an earlier row changed the parent's files in the parent's own container",
             Self::HardLink => "an earlier row changed a file that has hard links",

@@ -9,10 +9,6 @@ use rustix::io::Errno;
 /// The values of extended attributes, keyed by name.
 pub type Attributes = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// The attribute that holds a file's `SELinux` label. The mount determines the label for all files of a container, and
-/// the container can neither set nor remove it.
-pub const SELINUX_LABEL: &[u8] = b"security.selinux";
-
 /// The size limit for the list of names, and for each value. It is as much as ext4 stores for one file.
 const BYTES_MAX: usize = 4096;
 

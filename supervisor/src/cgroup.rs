@@ -141,7 +141,7 @@ mod tests {
     fn mount(kind: &str, root: &str, at: &str, options: &str) -> Mount {
         let kind = kind.to_owned();
         let options = options.to_owned();
-        Mount { root: root.into(), at: at.into(), read_only: true, kind, options }
+        Mount { root: root.into(), at: at.into(), kind, options, ..Mount::default() }
     }
 
     #[test]

@@ -14,10 +14,10 @@ const NAMES_MAX: usize = 512;
 
 /// Whether `open` might follow links despite `O_NOFOLLOW`. It is set under an alternative container runtime, because
 /// gVisor ignores `O_NOFOLLOW` in combination with `O_DIRECTORY`.
-pub(crate) static MAY_FOLLOW_LINKS: AtomicBool = AtomicBool::new(false);
+pub static MAY_FOLLOW_LINKS: AtomicBool = AtomicBool::new(false);
 
 /// Opens a directory. The last component must not be a link.
-pub(crate) fn open_dir(at: impl AsFd, name: impl rustix::path::Arg) -> Result<OwnedFd, Errno> {
+pub fn open_dir(at: impl AsFd, name: impl rustix::path::Arg) -> Result<OwnedFd, Errno> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     name.into_with_c_str(|name| {
         if MAY_FOLLOW_LINKS.load(Ordering::Relaxed) && rustix::fs::readlinkat(&at, name, Vec::new()).is_ok() {
@@ -28,12 +28,12 @@ pub(crate) fn open_dir(at: impl AsFd, name: impl rustix::path::Arg) -> Result<Ow
 }
 
 /// Opens the parent directory of `path`, without following symbolic links.
-pub(crate) fn open_parent(root: impl AsFd, path: &Path) -> Result<OwnedFd, Errno> {
+pub fn open_parent(root: impl AsFd, path: &Path) -> Result<OwnedFd, Errno> {
     open_below(root, path.parent().unwrap_or(Path::new("")))
 }
 
 /// Opens a directory by its path. No link is followed.
-pub(crate) fn open_below(root: impl AsFd, path: &Path) -> Result<OwnedFd, Errno> {
+pub fn open_below(root: impl AsFd, path: &Path) -> Result<OwnedFd, Errno> {
     let mut directory = open_dir(root, ".")?;
     for component in path.components() {
         match component {
@@ -60,12 +60,13 @@ fn some_names(directory: impl AsFd) -> Result<Vec<CString>, Errno> {
     Ok(names)
 }
 
-pub(crate) fn is_dots(name: &CStr) -> bool {
+/// Whether a name is `.` or `..`.
+pub fn is_dots(name: &CStr) -> bool {
     matches!(name.to_bytes(), b"." | b"..")
 }
 
 /// Whether a directory is empty.
-pub(crate) fn is_empty(directory: impl AsFd) -> Result<bool, Errno> {
+pub fn is_empty(directory: impl AsFd) -> Result<bool, Errno> {
     Ok(some_names(directory)?.is_empty())
 }
 
@@ -73,7 +74,7 @@ pub(crate) fn is_empty(directory: impl AsFd) -> Result<bool, Errno> {
 ///
 /// Memory use does not depend on the tree's depth. Instead of recursing, this function moves each non-empty
 /// subdirectory up into `directory`, and empties it there.
-pub(crate) fn empty(directory: impl AsFd) -> Result<(), String> {
+pub fn empty(directory: impl AsFd) -> Result<(), String> {
     let directory = directory.as_fd();
     let mut moved = 0_u64;
     let explain = |name: &CStr, error: Errno| format!("{}: {error}", name.to_string_lossy());
@@ -104,7 +105,7 @@ pub(crate) fn empty(directory: impl AsFd) -> Result<(), String> {
 }
 
 /// Removes one file, or a directory with all below it.
-pub(crate) fn remove(directory: impl AsFd, name: &CStr) -> Result<(), String> {
+pub fn remove(directory: impl AsFd, name: &CStr) -> Result<(), String> {
     let directory = directory.as_fd();
     let explain = |error: Errno| format!("{}: {error}", name.to_string_lossy());
     match remove_shallow(directory, name) {
@@ -145,18 +146,19 @@ fn move_up(from: impl AsFd, name: &CStr, to: impl AsFd, moved: &mut u64) -> Resu
 }
 
 /// Removes a file, and preserves the modification time of its parent directory.
-pub(crate) fn unlink_unseen(directory: impl AsFd, name: impl rustix::path::Arg) -> Result<(), Errno> {
+pub fn unlink_unseen(directory: impl AsFd, name: impl rustix::path::Arg) -> Result<(), Errno> {
     let before = rustix::fs::fstat(&directory)?;
     rustix::fs::unlinkat(&directory, name, AtFlags::empty())?;
     set_mtime(directory, before.st_mtime, i64::try_from(before.st_mtime_nsec).unwrap_or(0))
 }
 
 /// Sets an open file's modification time, and leaves its access time unchanged.
-pub(crate) fn set_mtime(file: impl AsFd, seconds: i64, nanos: i64) -> Result<(), Errno> {
+pub fn set_mtime(file: impl AsFd, seconds: i64, nanos: i64) -> Result<(), Errno> {
     rustix::fs::futimens(file, &mtime(seconds, nanos))
 }
 
-pub(crate) fn mtime(seconds: i64, nanos: i64) -> Timestamps {
+/// The timestamps that set only a modification time.
+pub fn mtime(seconds: i64, nanos: i64) -> Timestamps {
     Timestamps {
         last_access: Timespec { tv_sec: 0, tv_nsec: UTIME_OMIT },
         last_modification: Timespec { tv_sec: seconds, tv_nsec: nanos },
@@ -164,6 +166,6 @@ pub(crate) fn mtime(seconds: i64, nanos: i64) -> Timestamps {
 }
 
 /// Formats a file name for error messages.
-pub(crate) fn shown(name: &CStr) -> String {
+pub fn shown(name: &CStr) -> String {
     OsStr::from_bytes(name.to_bytes()).to_string_lossy().into_owned()
 }

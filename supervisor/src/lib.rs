@@ -7,8 +7,8 @@
 //! - [`mask`]: how secrets are hidden in output;
 //! - [`mirror`]: how a sandbox's directory is kept equal to one on a user's machine;
 //! - [`network`]: how a container's connections reach its worker;
-//! - [`attributes`]: how both read extended attributes;
-//! - [`overlay`]: what a step did to its container's files, and what undoes that.
+//! - [`attributes`], [`files`] and [`mounts`]: how both read extended attributes, delete trees and list mounts;
+//! - [`overlay`]: the layers of a container's root, and how a running container gets a new root.
 //!
 //! The supervisor itself is this crate's binary (`src/main.rs`): process 1 of a container, a static program that starts
 //! commands, ends them, and keeps the output that the worker has not acknowledged.
@@ -19,10 +19,12 @@ pub mod attributes;
 pub mod calls;
 pub mod docker_api;
 pub mod extraction;
+pub mod files;
 pub mod full_disk;
 pub mod injection;
 pub mod mask;
 pub mod mirror;
+pub mod mounts;
 pub mod network;
 pub mod overlay;
 pub mod wire;

@@ -19,11 +19,9 @@ mod directory;
 mod displaced;
 mod docker;
 mod extract;
-mod files;
 mod incoming;
 mod key;
 mod link;
-mod mounts;
 mod open;
 mod pipes;
 mod prepare;
@@ -45,6 +43,7 @@ mod watch;
 use std::process::ExitCode;
 
 use longshore_supervisor::wire::{EXIT_PLACEHOLDER, MARKER, ORPHAN_MS_DEFAULT};
+use longshore_supervisor::{files, mounts};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use supervisor::{End, Supervisor};
 

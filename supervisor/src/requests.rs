@@ -1,11 +1,12 @@
 //! Handles the worker's requests to the supervisor: to start, extend and stop commands, to unpack and pack tars, and to
 //! clean up.
 
+use std::path::Path;
 use std::time::Duration;
 
 use longshore_supervisor::wire::{
-    CannotStart, Clean, Cleaned, Contents, EXTRACT_SOCKET, Fault, FileTime, FromSupervisor, Inject, InjectFailed,
-    ORIGINALS_FILE, StartCommand, Started, ToSupervisor, VERSION,
+    CannotStart, Clean, Cleaned, Contents, EXTRACT_SOCKET, Fault, FromSupervisor, Inject, InjectFailed, ROOTS_AT,
+    StartCommand, Started, ToSupervisor, VERSION,
 };
 
 use crate::clock;
@@ -14,6 +15,7 @@ use crate::directory::Owner;
 use crate::extract;
 use crate::incoming::Incoming;
 use crate::link::Lost;
+use crate::mounts;
 use crate::open;
 use crate::supervisor::{End, Supervisor};
 use crate::unpack;
@@ -123,9 +125,8 @@ impl Supervisor {
                 let mut contents = None;
                 let mut unfit = self.clean_up(&clean, &mut contents).err();
                 unfit.iter_mut().for_each(shorten);
-                let root_changed = std::fs::metadata("/").ok().map(|root| FileTime::changed(&root));
                 let blocking_table = users::blocking_table().map(str::to_owned);
-                self.link.send(&FromSupervisor::Cleaned(Cleaned { unfit, contents, root_changed, blocking_table }));
+                self.link.send(&FromSupervisor::Cleaned(Cleaned { unfit, contents, blocking_table }));
             }
             ToSupervisor::End => self.end = Some(End::Requested),
         }
@@ -181,6 +182,9 @@ impl Supervisor {
             Some("another command runs here")
         } else if !self.clean {
             Some("the container was not cleaned since its last command")
+        } else if Path::new(ROOTS_AT).exists() && mounts::is_mount_point(&mounts::read(), Path::new(ROOTS_AT)) {
+            // The command could read the files of other steps. This also holds after `docker restart`.
+            Some("the container has not got its root")
         } else if start.lease.is_some_and(|lease| clock::boot_ms() >= lease.term_at_ms()) {
             // P18: check the lease here too, because the worker might have been suspended after its own check.
             Some("its lease has ended")
@@ -193,8 +197,8 @@ impl Supervisor {
         if self.is_busy() {
             return Err("a command runs here".to_owned());
         }
-        let originals = self.link.path().with_file_name(ORIGINALS_FILE);
-        self.baseline.restore(clean, &originals, contents, &self.signals)?;
+
+        self.baseline.restore(clean, contents, &self.signals)?;
         self.command = None;
         self.refused = None;
         self.clean = true;

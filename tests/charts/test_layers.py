@@ -46,17 +46,14 @@ def reuses_a_container(node) -> bool:
     return bool(re.search(r'longshore_worker_parents_total\{found="spare"\} [1-9]', metrics))
 
 
-@pytest.mark.parametrize("allowed", [True, False])
-def test_siblings_share_a_container_if_the_values_allow_it(install, site, allowed):
-    values = {"pools": [{"name": "default", "slots": 1}], "worker": {"reuseContainers": allowed}}
-    assert reuses_a_container(install(MINIMAL, site, values)) == allowed
+def test_siblings_share_a_container_and_the_value_of_earlier_releases_is_accepted(install, site):
+    values = {"pools": [{"name": "default", "slots": 1}], "worker": {"reuseContainers": False}}
+    assert reuses_a_container(install(MINIMAL, site, values))
 
 
-@pytest.mark.parametrize("mounted", [True, False])
-def test_on_the_containerd_store_that_needs_its_directory(containerd_store, install, site, mounted):
-    values = {"pools": [{"name": "default", "slots": 1}], "worker": {"reuseContainers": True}}
-    less = {} if mounted else {"worker": {"docker": {"containerdRoot": ""}}}
-    assert reuses_a_container(install(MINIMAL, site, containerd_store, values, less)) == mounted
+def test_that_needs_no_directory_of_the_containerd_store(containerd_store, install, site):
+    values = {"pools": [{"name": "default", "slots": 1}], "worker": {"docker": {"dataRoot": "", "containerdRoot": ""}}}
+    assert reuses_a_container(install(MINIMAL, site, containerd_store, values))
 
 
 @pytest.mark.parametrize(("snapshots", "way"), [("auto", "exchange"), ("commit", "commit_configured")])

@@ -107,7 +107,7 @@ class Guest:
         # deny that signal to runc.
         names = self.run("docker ps --filter 'name=^longshore\\.' --format '{{.Names}}'").split()
         for name in names:
-            if ".net." not in name and ".route" not in name:
+            if ".net." not in name and not name.endswith((".route", ".mount")):
                 # A container of an earlier step may have gone in the meantime.
                 self.call(f"touch /proc/$(docker inspect --format '{{{{.State.Pid}}}}' {name})/root/go")
 

@@ -61,11 +61,13 @@ class Pipelines:
         assert way.guest.run("cat /tmp/chain/steps; rm -r /tmp/chain").split() == ["first", "reused", "new"]
 
     def test_a_fan_out(self, way):
-        run, children = way.run("fan-out"), [f"child[n={n}]" for n in (1, 2, 3, 4)]
-        assert [run.value(child, "files") for child in children] == [f"{n} parent" for n in (1, 2, 3, 4)]
-        # The worker's unit must let root read a container's layers. Another user reads them with a helper container.
-        assert run.containers(*children) < 4
-        # Both must also be allowed to exchange layers. The snapshot is removed, so that the next way makes its own.
+        run, children = way.run("fan-out"), [f"child[n={n}]" for n in range(1, 7)]
+        assert [run.value(child, "files") for child in children] == [f"{n} parent" for n in range(1, 7)]
+        # The first child of a cached step has the Engine's root, and later ones get theirs from the mounter.
+        assert 1 < run.containers(*children) < len(children)
+        assert {run.value(child, "profile") for child in children} == {ENFORCED}
+        assert len({run.value(child, "mounts") for child in children}) == 1
+        # Both ways must be allowed to exchange layers. The snapshot is removed, so that the next way makes its own.
         snapshot = run.attempt("parent")["snapshot"] + ".local"
         way.guest.run(f"docker image inspect {snapshot}; docker rmi --force {snapshot}")
 

@@ -40,8 +40,9 @@ def add_address():
 
 
 def containers(engine=None):
-    """All but those in which a worker keeps its networks ready."""
-    return [it for it in docker("ps", "--all", "--format", "{{.Names}}", engine=engine).split() if ".net." not in it]
+    """All but a worker's own: those that keep its networks ready, and its mounter."""
+    names = docker("ps", "--all", "--format", "{{.Names}}", engine=engine).split()
+    return [it for it in names if ".net." not in it and not it.endswith(".mount")]
 
 
 def start_gitea(folder):

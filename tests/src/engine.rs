@@ -52,9 +52,12 @@ fn with_prefix(containers: &Value, prefix: &str) -> Vec<String> {
 }
 
 /// Whether this is the name of one of a worker's helper containers, which belong to no attempt. They hold a network
-/// namespace or give access to image layers.
+/// namespace or have rights that the worker lacks.
 pub fn belongs_to_worker(name: &str) -> bool {
-    matches!(name.strip_prefix("longshore.").and_then(|rest| rest.split('.').nth(1)), Some("net" | "view" | "route"))
+    matches!(
+        name.strip_prefix("longshore.").and_then(|rest| rest.split('.').nth(1)),
+        Some("net" | "view" | "route" | "mount")
+    )
 }
 
 /// The name of a snapshot's image, which has a suffix if the image has exchanged layers. Other names stay as they are.

@@ -1,7 +1,7 @@
 //! The rules for a [workspace](crate::workspace)'s container. This module does no I/O.
 //!
 //! - A child may reuse its parent's parked container, or a spare container that [a
-//!   sibling](leaves_container_to_sibling) has left. In both cases there must be no
+//!   sibling](shares_with_siblings) has left. In both cases there must be no
 //!   [misfit](longshore_protocol::fit::MadeWith::misfit) in tenant, network, mounts, devices, services, entrypoint or
 //!   `fresh`.
 //! - [`commit_cause`] decides from the job's [`Handover`] whether the container is committed after its command.
@@ -28,9 +28,8 @@
 //! - A parked container is removed if it cannot be cleaned, cannot take its child's limits or does not fit the child,
 //!   or if a second child is waiting for it. It is committed first, unless nobody needs its files. The files are lost
 //!   if that commit fails, or if a stopping worker runs out of time.
-//! - A spare container is removed if a sibling's changes cannot be undone, if it cannot take a sibling's limits, or
-//!   when its snapshot is removed. It is also removed if the sibling [may be committed](may_be_committed), and the
-//!   commit would lose details of the restored files.
+//! - A spare container is removed if it cannot be reset, if it cannot take a sibling's limits, or when its snapshot is
+//!   removed.
 //! - A retired container is removed if it cannot be stopped, or when an image has lost a layer.
 //!
 //! At startup, a worker adopts the containers that its records name, and removes its other containers. A debug
@@ -186,18 +185,16 @@ pub(crate) fn limit(kind: Kind, config: &Config, needs_disk: bool, is_stopping: 
     Limit { count, time }
 }
 
-/// Whether another step with the same parent may reuse this step's container, provided that the container does not get
-/// committed. Coordinators up to 0.3.0 can also ask for a row's child step to continue in the container. The container
-/// is then reused after that child has run.
-pub(crate) fn leaves_container_to_sibling(job: &Job) -> bool {
+/// Whether a step can take turns in one container with other steps that have the same parent. Such a container cannot
+/// become a snapshot.
+pub(crate) fn shares_with_siblings(job: &Job) -> bool {
     let features = &job.spec.features;
-    let is_passed_on = job.handover == Handover::Live && features.row.is_some() && !job.hands_over_failed;
-    (is_passed_on || !may_be_committed(job)) && features.shares_containers() && !features.fresh
+    !may_be_committed(job) && features.shares_containers() && !features.fresh
 }
 
 /// Whether a step's container might be committed, either when the step ends or later while the container is kept for a
 /// child step.
-pub(crate) fn may_be_committed(job: &Job) -> bool {
+fn may_be_committed(job: &Job) -> bool {
     job.handover != Handover::Nothing || job.hands_over_failed
 }
 

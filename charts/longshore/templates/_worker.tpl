@@ -125,11 +125,11 @@ spec:
       resources: {{- toYaml . | nindent 8 }}
       {{- end }}
       securityContext:
-        # The Engine's socket belongs to root. SYS_ADMIN shows what a step has changed in its container.
+        # The Engine's socket belongs to root. The other capabilities are for snapshots without copying.
         runAsUser: 0
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true
-        capabilities: {drop: [ALL], add: [DAC_OVERRIDE{{ if or $worker.reuseContainers $exchanges }}, SYS_ADMIN{{ end }}{{ if $exchanges }}, CHOWN, FOWNER, FSETID, MKNOD, SETFCAP{{ end }}]}
+        capabilities: {drop: [ALL], add: [DAC_OVERRIDE{{ if $exchanges }}, SYS_ADMIN, CHOWN, FOWNER, FSETID, MKNOD, SETFCAP{{ end }}]}
       volumeMounts:
         # The socket's directory, since a restarted Engine makes a new socket. Not at its path on the node: /var/run is
         # a link to /run, and would cover what Kubernetes mounts there. A socket works on a read-only mount.

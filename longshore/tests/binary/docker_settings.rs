@@ -92,5 +92,4 @@ fn doctor_says_when_children_share_containers() {
     assert!(said.contains("fan-out") && said.contains("made by exchange"), "{said}");
     assert!(said.contains("need no proxy settings"), "{said}");
     assert!(said.contains("children and rows share containers"), "{said}");
-    assert_eq!(said.contains("reads the layers for this user"), !rustix::process::geteuid().is_root(), "{said}");
 }

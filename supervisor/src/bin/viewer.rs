@@ -1,6 +1,5 @@
-//! The viewer is a helper program that reads the Docker Engine's layer directories on a worker's behalf. It runs alone
-//! in its own container. It is a separate binary to keep the supervisor small, because the supervisor is in every
-//! container.
+//! The program of a worker's helper containers: the viewer, the mounter and the router. Each runs it alone. It is a
+//! separate binary to keep the supervisor small, because the supervisor is in every container.
 
 use std::process::ExitCode;
 

@@ -6,9 +6,6 @@ mod etc;
 mod ipc;
 mod scratch;
 mod sockets;
-mod undo;
-
-use std::path::Path;
 
 use longshore_supervisor::wire::{Clean, Contents};
 
@@ -40,7 +37,7 @@ pub(crate) struct Baseline {
     /// image.
     began: u64,
     /// Whether nothing has run and nothing was unpacked since the last cleanup. If so, the next cleanup can skip part
-    /// of its work. That is common, because resetting a container involves three cleanups in a row.
+    /// of its work. That is common, because the worker checks a spare container with another cleanup.
     is_restored: bool,
 }
 
@@ -77,12 +74,10 @@ impl Baseline {
 
     /// Cleans the whole container. An error says why the container must not run another command. Even then, as much as
     /// possible is removed. If the cleanup scans the whole file system for sockets, it also stores what a commit needs
-    /// to know about the files in `contents`. The file `originals` holds the file contents that [`Clean::undo`]
-    /// restores.
+    /// to know about the files in `contents`.
     pub(crate) fn restore(
         &mut self,
         clean: &Clean,
-        originals: &Path,
         contents: &mut Option<Contents>,
         signals: &Signals,
     ) -> Result<(), String> {
@@ -92,7 +87,7 @@ impl Baseline {
         kill_all(signals)?;
         let beside_files = if self.is_restored { Ok(()) } else { self.restore_beside_files(&clean.volumes) };
         self.is_restored = beside_files.is_ok();
-        beside_files.and(sockets::remove(clean, self.began, contents)).and(undo::apply(&clean.undo, originals))
+        beside_files.and(sockets::remove(clean, self.began, contents))
     }
 
     fn restore_beside_files(&mut self, volumes: &[String]) -> Result<(), String> {

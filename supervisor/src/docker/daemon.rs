@@ -117,7 +117,7 @@ fn take_slot(cache: &Path) -> io::Result<File> {
         fs::create_dir_all(&path)?;
         let slot = File::open(&path)?;
         match slot.try_lock() {
-            Ok(()) => return sys::attach_mounts(&sys::clone_mounts(&path)?, Path::new(DATA_DIR)).map(|()| slot),
+            Ok(()) => return mounts::attach(mounts::clone(&path)?, Path::new(DATA_DIR)).map(|()| slot),
             Err(fs::TryLockError::WouldBlock) => number += 1,
             Err(fs::TryLockError::Error(error)) => return Err(error),
         }

@@ -22,7 +22,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use self::daemon::Daemon;
 use self::paths::STEP_ROOT;
 use crate::relay::Relay;
-use crate::sys;
+use crate::{mounts, sys};
 
 /// Where clients look without any variable, and so also under `sudo`.
 pub(crate) const STEP_SOCKET: &str = "/var/run/docker.sock";
@@ -58,15 +58,15 @@ pub(crate) fn serve(argv: Vec<String>) -> io::Result<Infallible> {
 /// Mounts the step's files at [`STEP_ROOT`], and listens among them.
 fn join_step() -> io::Result<UnixListener> {
     let own = File::open("/proc/self/ns/mnt")?;
-    sys::enter_mounts(&File::open("/proc/1/ns/mnt")?)?;
+    mounts::enter(File::open("/proc/1/ns/mnt")?)?;
     fs::create_dir_all("/var/run")?;
     let _ = fs::remove_file(STEP_SOCKET); // an image may have a dead socket or a link there
     let listener = UnixListener::bind(STEP_SOCKET)?;
     fs::set_permissions(STEP_SOCKET, Permissions::from_mode(0o666))?;
-    let files = sys::clone_mounts(Path::new("/"))?;
-    sys::enter_mounts(&own)?;
+    let files = mounts::clone(Path::new("/"))?;
+    mounts::enter(own)?;
     fs::create_dir_all(STEP_ROOT)?;
-    sys::attach_mounts(&files, Path::new(STEP_ROOT)).map(|()| listener)
+    mounts::attach(files, Path::new(STEP_ROOT)).map(|()| listener)
 }
 
 fn answer(client: &UnixStream, started: io::Result<()>) {

@@ -16,6 +16,15 @@ impl Connection {
         self.0.get_mut().write_all(&line)
     }
 
+    pub(super) fn reply(&mut self, answer: io::Result<impl Serialize>) -> io::Result<()> {
+        self.send(&answer.map_err(|error| error.to_string()))
+    }
+
+    /// Receives a [`reply`](Self::reply).
+    pub(super) fn answer<T: DeserializeOwned>(&mut self) -> io::Result<T> {
+        self.receive::<Result<T, String>>()?.map_err(io::Error::other)
+    }
+
     pub(super) fn receive<T: DeserializeOwned>(&mut self) -> io::Result<T> {
         let mut line = Vec::new();
         if self.0.read_until(b'\n', &mut line)? == 0 {

@@ -1,46 +1,37 @@
-//! Finds what commands did to a container's files, in the directories of its overlay
-//! (`docs/internals/decisions/siblings.md`).
+//! The overlay that is a container's root: its layers, and its replacement.
 //!
-//! `mount` finds these directories, `entry` reads one file in them, and `image` merges the lower ones. `baseline`
-//! records the upper directory, and `diff` later compares that directory with the record and the image. A worker
-//! without permission to read these directories delegates this work to a [`viewer`].
+//! `mount` finds the directories of the Engine's overlay. A `root` is an overlay of our own on the same layers, which a
+//! running container gets in its place (`docs/internals/decisions/siblings.md`).
 //!
-//! A [`LayerStore`] makes snapshots of the same directories: `survey` measures the upper one, `exchange` turns it into
-//! an image's layer, and a `record` finds that again. `tree` reads a layer, which `pack` writes as a tar. `dump` and
-//! `restore` move it to another worker.
+//! A [`LayerStore`] makes snapshots of the Engine's directories: `survey` measures the upper one, `exchange` turns it
+//! into an image's layer, and a `record` finds that again. `tree` reads a layer, which `pack` writes as a tar. `dump`
+//! and `restore` copy it. A worker that lacks the rights for this work delegates it to a [`viewer`].
 //!
-//! This code blocks, and never follows symbolic links. Only `exchange` starts writes. No command may be running in the
-//! container. After any error the container cannot be reset.
+//! This code blocks, and never follows a step's symbolic links. No command may be running in the container.
 
-mod baseline;
 mod connection;
-mod diff;
 mod dump;
-mod entry;
 mod exchange;
-mod image;
 mod mount;
 mod pack;
 mod record;
 mod restore;
+mod root;
 mod store;
 mod survey;
 mod tree;
-mod unfit;
 pub mod viewer;
 
 use std::fs::{DirEntry, FileType};
 use std::io;
 use std::path::{Path, PathBuf};
 
-pub use self::baseline::Baseline;
-pub use self::diff::Difference;
 pub use self::exchange::{Exchange, PlaceholderLayer};
-pub use self::mount::{Overlay, sees_trusted_attributes};
+pub use self::mount::Overlay;
 pub use self::record::{LayerIds, Located};
+pub use self::root::{ROOTS, Root, RootOrder};
 pub use self::store::{LayerFormat, LayerStore, PendingSurvey};
 pub use self::survey::{Listing, Survey};
-pub use self::unfit::{Obstacle, Unfit};
 
 /// Calls `found` for every entry below a directory, with the entry's path relative to that directory. Links are not
 /// followed.

@@ -9,11 +9,6 @@ use serde::{Deserialize, Serialize};
 /// The bit of `CAP_SYS_ADMIN` in a set of capabilities.
 const CAP_SYS_ADMIN: u64 = 1 << 21;
 
-/// The prefixes of the extended attributes that overlayfs uses internally. The first is the default, and the second
-/// applies under a rootless Docker Engine.
-const TRUSTED: &str = "trusted.overlay.";
-const USER: &str = "user.overlay.";
-
 /// With these features of overlayfs, an upper directory refers to files outside itself.
 const INDIRECT: [&str; 3] = ["metacopy", "redirect_dir", "index"];
 
@@ -27,7 +22,7 @@ pub struct Overlay {
     /// Whether the overlay is mounted with `userxattr`.
     is_rootless: bool,
     /// The mount's options for the features in [`INDIRECT`], such as `index=off`.
-    features: Vec<String>,
+    pub(super) features: Vec<String>,
 }
 
 impl Overlay {
@@ -90,27 +85,20 @@ impl Overlay {
         self.upper.ancestors().nth(2).unwrap_or(&self.upper)
     }
 
-    /// Whether the overlay's own attributes can be read without a capability, as under a rootless Engine.
-    pub fn is_rootless(&self) -> bool {
-        self.is_rootless
-    }
-
     /// Returns one of the overlay's directories that was deleted, if any. The container keeps running without those
     /// files.
     pub fn lost_layer(&self) -> Option<&PathBuf> {
         self.lower.iter().chain([&self.upper]).find(|layer| matches!(layer.try_exists(), Ok(false)))
     }
 
-    /// The prefix of the overlay's own extended attributes.
-    pub(super) fn prefix(&self) -> &'static str {
-        if self.is_rootless { USER } else { TRUSTED }
-    }
-
-    /// Checks that this process has permission to read the internal attributes of overlayfs. Without that permission
-    /// the kernel silently omits them, and a directory that a step replaced would look unchanged.
+    /// Checks that this process can read and write the internal attributes of overlayfs, and that no step can.
+    /// Without that permission the kernel silently omits them, and a directory that a step replaced would look merged.
     pub(super) fn check_rights(&self) -> io::Result<()> {
-        if !self.is_rootless && !sees_trusted_attributes()? {
-            return Err(io::Error::other("reading the overlay's attributes needs CAP_SYS_ADMIN"));
+        if self.is_rootless {
+            return Err(io::Error::other("the Engine is rootless"));
+        }
+        if !sees_trusted_attributes()? {
+            return Err(io::Error::other("the overlay's attributes need CAP_SYS_ADMIN on the host"));
         }
         Ok(())
     }
@@ -149,7 +137,7 @@ fn is_on_by_default(feature: &str) -> io::Result<bool> {
 }
 
 /// Whether this process has `CAP_SYS_ADMIN` in the host's user namespace.
-pub fn sees_trusted_attributes() -> io::Result<bool> {
+fn sees_trusted_attributes() -> io::Result<bool> {
     let status = fs::read_to_string("/proc/self/status")?;
     let effective = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("CapEff:")?.trim(), 16).ok());
     let of_host = match fs::read_to_string("/proc/self/uid_map") {
@@ -180,7 +168,6 @@ mod tests {
             let expected = Overlay { upper: "/a b/3/fs".into(), lower, is_rootless: false, features: Vec::new() };
             assert_eq!(parse(&format!("overlay overlay rw,{options}"), upper), Some(expected), "{options}");
         }
-        assert_eq!(parse("overlay overlay lowerdir=/l,upperdir=/s/3/fs,userxattr", None).unwrap().prefix(), USER);
     }
 
     #[test]

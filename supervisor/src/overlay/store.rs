@@ -16,6 +16,7 @@ use super::dump::dump;
 use super::exchange::{Exchange, PlaceholderLayer};
 use super::pack::pack;
 use super::record::{self, Located};
+use super::root::{self, ROOTS};
 use super::survey::{Listing, Survey};
 
 /// The size of the chunks in which a layer is sent. Larger ones would not fit into a socket's buffer.
@@ -44,6 +45,8 @@ enum Call {
     Complete(PlaceholderLayer, PathBuf),
     /// The answer is a series of lengths, each followed by so many bytes. It ends with a zero or an error.
     Pack(PathBuf, LayerFormat),
+    ListRoots,
+    RemoveRoots(String),
 }
 
 /// Access to the Engine's layer directories, for one call. All methods block.
@@ -67,7 +70,7 @@ impl LayerStore {
     /// Starts [`Survey::of`]. The directory may be swapped as soon as this returns.
     pub fn survey(mut self, layer: PathBuf) -> io::Result<PendingSurvey> {
         self.0.send(&Call::Survey(layer))?;
-        self.answer().map(|()| PendingSurvey(self))
+        self.0.answer().map(|()| PendingSurvey(self))
     }
 
     /// Runs [`Listing::of`].
@@ -102,7 +105,7 @@ impl LayerStore {
         let stream = self.0.0.get_mut();
         let sent = dump.try_for_each(|chunk| stream.write_all(chunk.as_ref())).and(stream.shutdown(Shutdown::Write));
         // If the other side has stopped reading, its answer says why.
-        let directory = self.answer()?;
+        let directory = self.0.answer()?;
         sent.map(|()| directory)
     }
 
@@ -117,13 +120,19 @@ impl LayerStore {
         Ok(ChunkReader { store: self, left: 0, has_ended: false })
     }
 
-    fn call<T: DeserializeOwned>(mut self, call: &Call) -> io::Result<T> {
-        self.0.send(call)?;
-        self.answer()
+    /// The names of the containers that have files in the volume of [roots](super::Root).
+    pub fn list_roots(self) -> io::Result<Vec<String>> {
+        self.call(&Call::ListRoots)
     }
 
-    fn answer<T: DeserializeOwned>(&mut self) -> io::Result<T> {
-        self.0.receive::<Result<T, String>>()?.map_err(io::Error::other)
+    /// Deletes the files that a removed container has in the volume of roots.
+    pub fn remove_roots(self, container: String) -> io::Result<()> {
+        self.call(&Call::RemoveRoots(container))
+    }
+
+    fn call<T: DeserializeOwned>(mut self, call: &Call) -> io::Result<T> {
+        self.0.send(call)?;
+        self.0.answer()
     }
 }
 
@@ -134,7 +143,7 @@ pub struct PendingSurvey(LayerStore);
 impl PendingSurvey {
     /// Blocks until the survey has ended.
     pub fn wait(mut self) -> io::Result<Survey> {
-        self.0.answer()
+        self.0.0.answer()
     }
 }
 
@@ -142,38 +151,36 @@ impl PendingSurvey {
 pub(super) fn serve(mut worker: Connection) -> io::Result<()> {
     let worker = &mut worker;
     match worker.receive()? {
-        Call::Swap(exchange) => reply(worker, exchange.swap()),
+        Call::Swap(exchange) => worker.reply(exchange.swap()),
         Call::Survey(layer) => survey(worker, &layer),
-        Call::List(layer) => reply(worker, Listing::of(&layer)),
-        Call::Sync(directory) => reply(worker, sync(&directory)),
-        Call::Locate(home, diff_ids) => reply(worker, record::locate(&home, &diff_ids)),
-        Call::FindCopies(home, origins) => reply(worker, record::find_copies(&home, &origins)),
+        Call::List(layer) => worker.reply(Listing::of(&layer)),
+        Call::Sync(directory) => worker.reply(sync(&directory)),
+        Call::Locate(home, diff_ids) => worker.reply(record::locate(&home, &diff_ids)),
+        Call::FindCopies(home, origins) => worker.reply(record::find_copies(&home, &origins)),
         Call::Restore(layer, home) => {
             let restored = layer.restore(&home, BufReader::with_capacity(CHUNK_BYTES, &mut worker.0));
-            reply(worker, restored)
+            worker.reply(restored)
         }
-        Call::Complete(layer, directory) => reply(worker, layer.complete(&directory)),
+        Call::Complete(layer, directory) => worker.reply(layer.complete(&directory)),
+        Call::ListRoots => worker.reply(root::list()),
+        Call::RemoveRoots(container) => worker.reply(root::remove(Path::new(ROOTS), &container)),
         Call::Pack(layer, format) => {
             let out = BufWriter::with_capacity(CHUNK_BYTES, ChunkWriter(worker));
             let packed = match format {
                 LayerFormat::Tar => pack(&layer, out),
                 LayerFormat::Dump => dump(&layer, out),
             };
-            reply(worker, packed.map(|()| 0))
+            worker.reply(packed.map(|()| 0))
         }
     }
 }
 
-fn reply(worker: &mut Connection, answer: io::Result<impl Serialize>) -> io::Result<()> {
-    worker.send(&answer.map_err(|error| error.to_string()))
-}
-
 fn survey(worker: &mut Connection, layer: &Path) -> io::Result<()> {
     let survey = File::open(layer).and_then(|directory| {
-        reply(worker, Ok(()))?;
+        worker.reply(Ok(()))?;
         Survey::of(Path::new(&format!("/proc/self/fd/{}", directory.as_raw_fd())))
     });
-    reply(worker, survey)
+    worker.reply(survey)
 }
 
 fn sync(directory: &Path) -> io::Result<()> {
@@ -185,7 +192,7 @@ struct ChunkWriter<'a>(&'a mut Connection);
 impl Write for ChunkWriter<'_> {
     fn write(&mut self, chunk: &[u8]) -> io::Result<usize> {
         if !chunk.is_empty() {
-            reply(self.0, Ok(chunk.len()))?;
+            self.0.reply(Ok(chunk.len()))?;
             self.0.0.get_mut().write_all(chunk)?;
         }
         Ok(chunk.len())
@@ -206,7 +213,7 @@ struct ChunkReader {
 impl Read for ChunkReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.left == 0 && !self.has_ended {
-            self.left = self.store.answer()?;
+            self.left = self.store.0.answer()?;
             self.has_ended = self.left == 0;
         }
         let count = self.left.min(buffer.len());

@@ -6,7 +6,6 @@ mod affinity;
 mod capabilities;
 mod exec;
 mod ipc;
-mod mounts;
 mod process;
 mod ready;
 mod signal_filter;
@@ -15,7 +14,6 @@ mod terminal;
 pub(crate) use affinity::{affinity, current_processor, set_affinity};
 pub(crate) use exec::{ExecPlan, SIGNAL_MAX, SpawnError, spawn, spawn_filtered};
 pub(crate) use ipc::{IpcKind, remove_ipc};
-pub(crate) use mounts::{attach_mounts, clone_mounts, enter_mounts};
 pub(crate) use process::{
     Reaped, Signals, acting_as, close_on_exec_all, hide, in_child, reap, signal_all, signal_one, with_groups,
 };

@@ -31,7 +31,6 @@ mod contents;
 mod guards;
 mod open;
 mod provided;
-mod undo;
 
 use serde::{Deserialize, Serialize};
 
@@ -45,7 +44,6 @@ pub use provided::{
     CHECKSUM_PATH, CacheMount, HOST_CA_FILE, MOUNTED_AT, NO_TESTS, OPERATOR_CA_FILE, PRIVATE_DIR, ROW_PATH,
     SUMMARY_PATH, Secret, SplitOrder, VALUES_PATH,
 };
-pub use undo::{FileTime, ORIGINALS_FILE, Original, Undo};
 
 use crate::extraction::Extract;
 
@@ -59,6 +57,9 @@ pub const ORPHAN_MS_DEFAULT: u64 = 600_000;
 
 /// The socket next to the main socket, at which the worker receives the response to [`ToSupervisor::Extract`].
 pub const EXTRACT_SOCKET: &str = "out";
+
+/// Where a container mounts the volume of its worker's [roots](crate::overlay::Root), until it has got its first one.
+pub const ROOTS_AT: &str = "/dev/longshore/roots";
 
 /// A message from the worker to the supervisor.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -269,9 +270,6 @@ pub struct Clean {
     /// supervisor searches the root file system for them.
     #[serde(default)]
     pub sockets: Option<Vec<String>>,
-    /// The file changes to undo as part of the cleanup.
-    #[serde(default, skip_serializing_if = "Undo::is_empty")]
-    pub undo: Undo,
 }
 
 /// The payload of [`FromSupervisor::Hello`].
@@ -511,10 +509,6 @@ pub struct Cleaned {
     /// root file system (see [`Clean::sockets`]).
     #[serde(default)]
     pub contents: Option<Contents>,
-    /// The ctime of `/` inside the container. The worker uses it to verify that it has found the container's overlay
-    /// upper directory. Older supervisors, which ignore [`Clean::undo`], send `None`.
-    #[serde(default)]
-    pub root_changed: Option<FileTime>,
     /// The table of users or groups, if it has become a pipe or a device. An Engine reads both tables whenever it starts
     /// a container, and would wait for ever.
     #[serde(default)]

@@ -195,8 +195,7 @@ fn only_listed_sockets_are_removed_and_no_link_is_followed() {
     let listed =
         ["/tmp/a/listed", "/tmp/link/other", "/tmp/to", "/tmp/a/file", "/no/such", "/", "/tmp/a/../a/unlisted"];
     let sockets = Some(listed.map(str::to_owned).to_vec());
-    let Cleaned { unfit, contents, .. } =
-        worker.clean_with(Clean { volumes: vec!["/volume".to_owned()], sockets, ..Clean::default() });
+    let Cleaned { unfit, contents, .. } = worker.clean_with(Clean { volumes: vec!["/volume".to_owned()], sockets });
     assert_eq!(contents, None, "the worker has looked itself");
     assert!(unfit.is_some_and(|unfit| unfit.contains("..")), "a path with '..' is refused");
     assert!(!is_there(&sandbox, "/tmp/a/listed"));

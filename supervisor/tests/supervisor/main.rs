@@ -9,7 +9,6 @@ mod injecting;
 mod output;
 mod sandbox;
 mod starting;
-mod undoing;
 mod wire;
 
 /// Built by Cargo for these tests.

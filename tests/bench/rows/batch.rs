@@ -69,8 +69,7 @@ const fn figure(name: &'static str, title: &'static str, least: f64) -> Figure {
 
 const fn with_python(name: &'static str, title: &'static str) -> Figure {
     let limit = "Most of the time is spent in the command that each data row runs, mainly in Python. The baseline runs \
-        the same command, so Longshore cannot save that time. The CPUs are idle for a tenth of the time, and no \
-        function in Longshore takes as much as 1 % of the time (docs/internals/decisions/siblings.md)";
+        the same command, so Longshore cannot save that time";
     Figure { limit: Some(limit), ..figure(name, title, 12.0) }
 }
 

@@ -25,8 +25,8 @@ pub(crate) struct Container {
     pub(crate) files: Arc<Mutex<Files>>,
     /// The files before the first command. [`Container::clean`] restores the paths in `OWN_PATHS` from them.
     at_start: Files,
-    /// The files that [`Container::reset`] returns to.
-    pub(crate) baseline: Option<Files>,
+    /// Whether [`Container::reset`] works. It does not after an adoption.
+    pub(crate) is_resettable: bool,
     pub(crate) direct: bool,
     pub(crate) phase: Phase,
     /// The incarnation of its worker that created or adopted it.
@@ -72,11 +72,11 @@ impl Container {
         let at_start = files.clone();
         let files = Arc::new(Mutex::new(files));
         let container = Self {
+            is_resettable: spec.for_resets && !direct,
             spec,
             base,
             files,
             at_start,
-            baseline: None,
             direct,
             phase: Phase::Idle,
             incarnation,
@@ -120,31 +120,17 @@ impl Container {
         }
     }
 
-    /// Records the current files as the baseline for resets. Returns the reason if the container could not be reset to
-    /// them.
-    pub(crate) fn set_baseline(&mut self) -> Result<(), ContainerUse> {
-        let mut files = self.files().clone();
-        files.remove("sys"); // its limits may change
-        self.baseline = self.filled_volume().is_none().then_some(files);
-        self.baseline.as_ref().map(drop).ok_or(ContainerUse::ResetFailed)
-    }
-
-    /// Resets the files to the baseline. As on a real Docker Engine, a changed file can be restored only from the
-    /// image.
-    pub(crate) fn reset(&mut self, commits_exactly: bool) -> Reset {
-        self.clean();
+    /// Gives the container the files that it was created with.
+    pub(crate) fn reset(&mut self) -> Reset {
         self.phase = Phase::Unfit;
-        let Some(baseline) = &self.baseline else {
-            return Reset::Unfit { why: ContainerUse::NoLayers, because: "it has no baseline".to_owned() };
-        };
-        if let Some(path) = self.files().first_lost(baseline, &self.base.files) {
-            let because = format!("/{path} was changed, and only this container had it");
-            return Reset::Unfit { why: ContainerUse::NoOriginal, because };
+        if !self.is_resettable || self.filled_volume().is_some() {
+            let because = "it has no root of its own, or a volume had files".to_owned();
+            return Reset::Unfit { why: ContainerUse::ResetFailed, because };
         }
-        self.files().clone_from(baseline);
+        self.files().clone_from(&self.at_start);
         self.show_limits();
         self.phase = Phase::Idle;
-        Reset::Ready { commits_exactly, recreated_directory: false }
+        Reset::Ready
     }
 
     fn own_paths(&self) -> impl Iterator<Item = &str> {

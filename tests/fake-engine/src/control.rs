@@ -66,11 +66,6 @@ impl FakeEngine {
         self.lock().faults.unfit.push_back(because.into());
     }
 
-    /// From now on a [`reset`](longshore_engine::Reuse::reset) says that a commit of its container would not be exact.
-    pub fn resets_spoil_commits(&self) {
-        self.lock().faults.spoils_commits = true;
-    }
-
     /// From now on calls of this method wait until the returned value is dropped.
     #[must_use]
     pub fn hold(&self, operation: &'static str) -> Hold {

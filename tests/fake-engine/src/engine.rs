@@ -182,8 +182,9 @@ impl Containers for FakeEngine {
         for cache in &spec.shape.caches {
             state.caches.entry(HostCache::volume(&spec.tenant, &cache.key)).or_default();
         }
+        let resettable = container.is_resettable.then_some(()).ok_or(ContainerUse::NoLayers);
         state.containers.insert(spec.name.clone(), container);
-        Ok(Created { volumes })
+        Ok(Created { resettable, volumes })
     }
 
     async fn adopt(&self, name: &ContainerName, have: Offsets) -> Result<Adopted, EngineError> {
@@ -205,7 +206,7 @@ impl Containers for FakeEngine {
             Phase::Dead => return Err(gone(name)),
         };
         container.incarnation = incarnation;
-        container.baseline = None;
+        container.is_resettable = false;
         Ok(adopted)
     }
 
@@ -357,20 +358,13 @@ impl Reuse for FakeEngine {
         Ok(Cleaned::Ready)
     }
 
-    async fn set_baseline(&self, name: &ContainerName) -> Result<Result<(), ContainerUse>, EngineError> {
-        Ok(self.enter("set_baseline").await?.supervised(name, "set_baseline")?.set_baseline())
-    }
-
-    fn expect_resets(&self) {}
-
     async fn reset(&self, name: &ContainerName) -> Result<Reset, EngineError> {
         let mut state = self.enter("reset").await?;
-        let commits_exactly = !state.faults.spoils_commits;
         let container = state.supervised(name, "reset")?;
         if container.running().is_some() {
             return Err(conflict("reset", format!("a command runs in {name}")));
         }
-        Ok(container.reset(commits_exactly))
+        Ok(container.reset())
     }
 
     async fn ping(&self, name: &ContainerName) -> Result<(), EngineError> {

@@ -13,8 +13,6 @@ use crate::sandboxes::script::Script;
 pub(crate) struct Faults {
     pub(crate) errors: HashMap<&'static str, VecDeque<EngineError>>,
     pub(crate) unfit: VecDeque<String>,
-    /// Whether a commit after a reset would not be exact.
-    pub(crate) spoils_commits: bool,
     /// How many more calls of `read_layers` give damaged layers.
     pub(crate) damaged_reads: u32,
     pub(crate) calls: HashMap<&'static str, u64>,

@@ -102,12 +102,6 @@ impl Files {
         self.0.extend(below);
     }
 
-    /// A path of `base` that is missing or different here, and that `image` cannot bring back.
-    pub(crate) fn first_lost<'a>(&self, base: &'a Self, image: &Self) -> Option<&'a String> {
-        let is_lost = |path, node| [self, image].iter().all(|files| files.0.get(path) != Some(node));
-        base.0.iter().find(|(path, node)| is_lost(*path, *node)).map(|(path, _)| path)
-    }
-
     /// The size of all files that `base` does not have, or that differ there.
     pub(crate) fn bytes_beyond(&self, base: &Self) -> u64 {
         let changed = self.0.iter().filter(|(path, node)| base.0.get(*path) != Some(*node));

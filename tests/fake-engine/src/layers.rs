@@ -38,6 +38,10 @@ impl Snapshots for FakeEngine {
         _: SnapshotForm,
         _: &Path,
     ) -> Result<Committed, EngineError> {
+        if self.lock().containers.get(name).is_some_and(|container| container.spec.for_resets && !container.direct) {
+            let reason = format!("{name} was created for resets");
+            return Err(EngineError::Refused { operation: "commit", status: 400, reason });
+        }
         self.commit(name, snapshot).await.inspect(|_| self.kill(name))
     }
 

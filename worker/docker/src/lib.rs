@@ -12,7 +12,8 @@
 //! 8. [`lifecycle`] creates and destroys the containers of steps with all of these, [`setup`] prepares the Engine for a
 //!    worker and saves its [`findings`], [`traces`] finds what workers have left here, and [`recovery`] removes what a
 //!    power cut may have damaged;
-//! 9. [`exchange`] makes snapshots without copying files, and [`shells`] runs the commands of debug sessions;
+//! 9. [`exchange`] makes snapshots without copying files, [`switched`] copies those of a container that is reset between
+//!    steps, and [`shells`] runs the commands of debug sessions;
 //! 10. [`engine`] implements the traits with them.
 
 mod api;
@@ -35,6 +36,7 @@ mod setup;
 mod shells;
 mod snapshots;
 mod supervised;
+mod switched;
 mod traces;
 mod volumes;
 
@@ -47,7 +49,6 @@ use longshore_protocol::WorkerId;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use self::api::{Api, Endpoint, Environment, Settings, config_dir};
-pub use self::containers::sees_layers;
 use self::parts::Parts;
 
 /// A client for a Docker Engine. Clones share all connections, which close when the last clone is dropped. The
@@ -90,6 +91,11 @@ impl DockerEngine {
     /// Call this after [`Host::begin`](longshore_engine::Host::begin).
     pub async fn try_exchange(&self) -> Result<(), String> {
         Box::pin(exchange::verdict(&self.parts)).await.map_err(|error| error.to_string())?.map(drop)
+    }
+
+    /// Tries whether a container can be reset for the next sibling. The error says why not.
+    pub async fn try_reset(&self) -> Result<(), String> {
+        Box::pin(self.parts.supervisors.try_reset()).await
     }
 
     /// Tries whether programs that ignore proxies can have a restricted network. The error says why not.

@@ -10,6 +10,7 @@ use longshore_engine::{
 };
 use longshore_protocol::SnapshotId;
 use longshore_protocol::job::Network;
+use longshore_protocol::reuse::ContainerUse;
 
 use super::api::errors::lacks_layer;
 use super::api::local_name;
@@ -56,21 +57,38 @@ async fn create_from_current_image(parts: &Parts, spec: &ContainerSpec) -> Resul
 
 async fn create_container(parts: &Parts, spec: &ContainerSpec, image: &ImageInspect) -> Result<Created, EngineError> {
     Box::pin(recovery::caches::prepare(&parts.api, spec)).await?;
-    loop {
+    let resettable = loop {
         if parts.supervisors.exec_mode().await != ExecMode::Supervised {
-            break direct::create(&parts.api, spec, image.config.as_ref(), &parts.proxies, &parts.ipv6).await?;
+            direct::create(&parts.api, spec, image.config.as_ref(), &parts.proxies, &parts.ipv6).await?;
+            break Err(ContainerUse::Disabled);
         }
-        match create_supervised(parts, spec, image).await {
+        let resettable =
+            if spec.for_resets { parts.supervisors.may_give_roots() } else { Err(ContainerUse::FilesKept) };
+        match create_supervised(parts, spec, image, resettable.is_ok()).await {
             Err(error) if parts.supervisors.doubt() => {
                 tracing::debug!(%error, "checking whether supervisors still work");
             }
-            created => break created?,
+            Err(error) => return Err(error),
+            Ok(()) if resettable.is_err() => break resettable,
+            Ok(()) => break Box::pin(give_root(parts, spec, image)).await?,
         }
-    }
+    };
     if is_alone(spec) {
         parts.services.expect_none(&spec.name);
     }
-    Ok(Created { volumes: volumes_of(image.config.as_ref()) })
+    Ok(Created { resettable, volumes: volumes_of(image.config.as_ref()) })
+}
+
+/// Gives a new container its first root. If that fails, an ordinary container takes its place.
+async fn give_root(
+    parts: &Parts,
+    spec: &ContainerSpec,
+    image: &ImageInspect,
+) -> Result<Result<(), ContainerUse>, EngineError> {
+    let Err(error) = parts.supervisors.give_root(spec.name.as_str()).await else { return Ok(Ok(())) };
+    tracing::info!(container = %spec.name, %error, "cannot give a container a new root, so siblings get new containers");
+    destroy(parts, &spec.name).await?;
+    create_supervised(parts, spec, image, false).await.map(|()| Err(ContainerUse::NoLayers))
 }
 
 /// Whether a container has neither services nor volumes.
@@ -78,7 +96,12 @@ fn is_alone(spec: &ContainerSpec) -> bool {
     spec.hosts.is_empty() && spec.command.provided.member.is_none()
 }
 
-async fn create_supervised(parts: &Parts, spec: &ContainerSpec, image: &ImageInspect) -> Result<(), EngineError> {
+async fn create_supervised(
+    parts: &Parts,
+    spec: &ContainerSpec,
+    image: &ImageInspect,
+    gets_root: bool,
+) -> Result<(), EngineError> {
     let is_plain = spec.network == Network::None && is_alone(spec) && parts.supervisors.runtime().is_none();
     // Do not give a sandbox a pooled network namespace, which it would occupy for hours. Disable Docker's network setup
     // for the sandbox instead, which makes it start just as quickly.
@@ -91,7 +114,13 @@ async fn create_supervised(parts: &Parts, spec: &ContainerSpec, image: &ImageIns
         let mounts = Box::pin(volumes::mounts(&parts.api, &spec.name, &member.mounts)).await?;
         body.host_config.get_or_insert_default().mounts.get_or_insert_default().extend(mounts);
     }
-    let created = parts.supervisors.create(spec.name.as_str(), body, config, spec.resources).await;
+    let create = async {
+        if gets_root {
+            parts.supervisors.plan_root(spec.name.as_str(), &mut body).await?;
+        }
+        parts.supervisors.create(spec.name.as_str(), body, config, spec.resources).await
+    };
+    let created = Box::pin(create).await;
     if created.is_err() {
         // Return the network namespace to the pool as clean, because nothing has run in it.
         parts.namespaces.give_back(&spec.name, true).await;
@@ -140,6 +169,7 @@ pub(super) async fn stop_idle(parts: &Parts, container: &ContainerName) -> Resul
 pub(super) async fn destroy(parts: &Parts, container: &ContainerName) -> Result<(), EngineError> {
     let may_have_volumes = parts.services.may_exist(container);
     shut_down(parts, container, containers::remove(&parts.api, container.as_str())).await?;
+    parts.supervisors.remove_roots(container.as_str()).await;
     parts.snapshots.release(container);
     if may_have_volumes {
         Box::pin(volumes::remove(&parts.api, container)).await?;

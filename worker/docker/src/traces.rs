@@ -10,6 +10,7 @@ use super::api::Api;
 use super::containers::{self, names_of};
 use super::images::{EMPTY_IMAGE, ensure_empty_image};
 use super::parts::Parts;
+use super::supervised::remove_dead_roots;
 use super::{recovery, snapshots};
 
 /// The repository in which each worker tags the empty image, so that it can recognise its Engine later. The repository
@@ -59,8 +60,8 @@ pub(super) async fn have_left(api: &Api, mut workers: Vec<WorkerId>) -> Result<B
     Ok(found)
 }
 
-/// Removes the helper containers and unfinished snapshots of dead workers. The containers of their attempts are not
-/// removed here.
+/// Removes the helper containers, roots and unfinished snapshots of dead workers. The containers of their attempts are
+/// not removed here.
 pub(super) async fn remove_dead(parts: &Parts, is_dead: impl Fn(&WorkerId, bool) -> bool) -> Result<(), EngineError> {
     let mut workers = BTreeSet::new();
     for (name, ended) in containers(&parts.api).await? {
@@ -73,19 +74,20 @@ pub(super) async fn remove_dead(parts: &Parts, is_dead: impl Fn(&WorkerId, bool)
     for worker in workers {
         parts.snapshots.remove_unfinished(&worker).await?;
     }
+    // A volume that the Engine lets go is like a container that has ended.
+    remove_dead_roots(&parts.api, |worker| is_dead(worker, true)).await?;
     parts.snapshots.remove_drafts(|worker| is_dead(worker, false)).await?;
     recovery::settle(parts, |worker| is_dead(worker, false)).await
 }
 
 /// Extracts the worker's id from the name of a helper container: `longshore.<worker>.net.<n>`,
-/// `longshore.<worker>.flat.<fence>`, `longshore.<worker>.sync.<random>`, `longshore.<worker>.ipv6` or
-/// `longshore.<worker>.view`. Returns `None` for the containers of attempts, and for containers that are not
-/// Longshore's.
+/// `longshore.<worker>.flat.<fence>`, `longshore.<worker>.sync.<random>`, or `longshore.<worker>.` with `ipv6`, `view`,
+/// `route` or `mount`. Returns `None` for the containers of attempts, and for containers that are not Longshore's.
 fn owner_of_own(container: &str) -> Option<WorkerId> {
     let mut parts = container.strip_prefix("longshore.")?.split('.');
     let worker = parts.next()?;
     let kind = parts.next()?;
-    worker.parse().ok().filter(|_| matches!(kind, "net" | "flat" | "sync" | "ipv6" | "view" | "route"))
+    worker.parse().ok().filter(|_| matches!(kind, "net" | "flat" | "sync" | "ipv6" | "view" | "route" | "mount"))
 }
 
 /// The names of containers that may be Longshore's, and whether each has ended. A container that was never started does

@@ -7,6 +7,7 @@ use std::time::Duration;
 use longshore_protocol::features::{Member, Shape};
 use longshore_protocol::job::{Network, Resources};
 use longshore_protocol::output::Offsets;
+use longshore_protocol::reuse::ContainerUse;
 use longshore_protocol::{Fence, WorkerId};
 use longshore_supervisor::wire::{CHECKSUM_PATH, CacheMount, ROW_PATH, SUMMARY_PATH, Secret, VALUES_PATH};
 
@@ -125,6 +126,8 @@ pub struct ContainerSpec {
     /// The names of the container's services, which resolve to `127.0.0.1`. A container with services has its own
     /// network.
     pub hosts: Vec<String>,
+    /// Whether the container should be [resettable](Created::resettable). The first such container starts a helper.
+    pub for_resets: bool,
 }
 
 /// A command to be started.
@@ -262,8 +265,11 @@ impl CommandLease {
 }
 
 /// A container that was created.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Created {
+    /// Whether the container can be [reset](crate::Reuse::reset), or why not. If it can, it cannot be
+    /// [sealed](crate::Snapshots::seal), and a [commit](crate::Snapshots::commit) of it is good only on this Engine.
+    pub resettable: Result<(), ContainerUse>,
     /// The VOLUMEs that the container's image declares. Files in them are never handed to another step.
     pub volumes: Vec<String>,
 }

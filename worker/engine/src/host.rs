@@ -63,8 +63,7 @@ pub struct WorkerSetup {
     /// worker that finds cached results skips the test container. It also delays creating its pool of network
     /// namespaces until it runs containers one after another.
     pub findings: Option<PathBuf>,
-    /// Whether a helper container (the viewer) may read the Engine's layers for the worker, so that the worker can
-    /// [reset](crate::Reuse::reset) other containers and exchange their layers.
+    /// Whether a helper container (the viewer) exchanges the Engine's layers for the worker.
     pub uses_viewer: bool,
     /// Whether snapshots may keep a container's upper directory, which takes writing into the Engine's directories.
     pub exchanges: bool,

@@ -12,21 +12,9 @@ pub trait Reuse {
     /// it.
     fn clean(&self, container: &ContainerName) -> impl Future<Output = Result<Cleaned, EngineError>> + Send;
 
-    /// Needs a supervisor. Records the current files of a new or clean container as the baseline that
-    /// [`reset`](Self::reset) restores. Call this before copying any files in. If a reset will not be possible, returns
-    /// the reason, but a command can still run in the container. The baseline is lost when the worker restarts.
-    fn set_baseline(
-        &self,
-        container: &ContainerName,
-    ) -> impl Future<Output = Result<Result<(), ContainerUse>, EngineError>> + Send;
-
-    /// Tells the Engine that resetting containers is worthwhile, because a step could have reused a sibling's
-    /// container. Until this call, [`set_baseline`](Self::set_baseline) may refuse if it would have to start a helper
-    /// container. That spares short runs the cost of the helper.
-    fn expect_resets(&self);
-
-    /// Needs a supervisor. [Cleans](Self::clean) a container, and undoes what was done to its files since its baseline.
-    /// After an error, or [`Reset::Unfit`], it may only be destroyed.
+    /// Needs a supervisor. [Cleans](Self::clean) a [resettable](crate::Created::resettable) container, and gives it the
+    /// files that it was created with. After an error, or [`Reset::Unfit`], it may only be destroyed. A container that
+    /// was adopted is unfit.
     fn reset(&self, container: &ContainerName) -> impl Future<Output = Result<Reset, EngineError>> + Send;
 
     /// Needs a supervisor. Checks that a container is still running. Call this only for a container that has not been
@@ -63,16 +51,8 @@ pub enum Cleaned {
 /// The state of a container after [`Reuse::reset`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reset {
-    /// The container has exactly the baseline's files.
-    Ready {
-        /// Whether a snapshot of this container would be identical to a snapshot of a new container. They can differ
-        /// because a commit includes the files that the reset restored, and drops their sub-second timestamps and most
-        /// of their extended attributes.
-        commits_exactly: bool,
-        /// Whether a directory of the image had to be recreated. A command can notice this: overlayfs lets it rename
-        /// the recreated directory, but not the original in a new container.
-        recreated_directory: bool,
-    },
+    /// The container has exactly the files of a new one.
+    Ready,
     /// The reset could not restore the container's files, so the container cannot be reused.
     Unfit {
         /// The category of the failure. The next sibling step reports it as its reason for needing a new container.

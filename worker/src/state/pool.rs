@@ -5,6 +5,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::select_all;
@@ -29,11 +30,6 @@ use crate::policy::{Kind, Limit};
 pub(crate) struct Spare {
     pub(crate) fork: Fork,
     pub(crate) container: ContainerName,
-    /// Whether a snapshot of this container would be identical to a snapshot of a new container.
-    pub(crate) commits_exactly: bool,
-    /// Whether a reset has had to recreate a directory. The command of a data set row could then tell this container
-    /// from a new one.
-    pub(crate) recreated_directory: bool,
 }
 
 /// Whether a container can be reused by the next step with the same parent.
@@ -81,8 +77,6 @@ pub(crate) enum WaitsFor {
 pub(crate) struct Row {
     waits_for: WaitsFor,
     since: Instant,
-    /// For a container that is waiting for a child step, whether it can be reset and reused after that child has run.
-    pub(crate) next: Option<Next>,
     container: Arc<tokio::sync::Mutex<Waiting>>,
 }
 
@@ -130,21 +124,28 @@ pub(crate) struct Pool {
     changed: Notify,
     /// The reasons why containers could not be kept for a sibling.
     pub(crate) losses: Losses,
+    has_seen_siblings: AtomicBool,
 }
 
 impl Pool {
     pub(crate) fn new(log: RecordLog) -> Self {
-        Self { log, rows: Mutex::default(), changed: Notify::new(), losses: Losses::default() }
+        Self {
+            log,
+            rows: Mutex::default(),
+            changed: Notify::new(),
+            losses: Losses::default(),
+            has_seen_siblings: AtomicBool::new(false),
+        }
+    }
+
+    /// Whether new containers should be resettable. That holds from the first step that probably has siblings.
+    pub(crate) fn expects_resets(&self, has_siblings: bool) -> bool {
+        self.has_seen_siblings.fetch_or(has_siblings, Ordering::Relaxed) || has_siblings
     }
 
     /// Adds a container to the pool. Nobody can take it until the returned lock is dropped. If the container is kept
     /// for a child step, the caller must record it on disk.
     pub(crate) fn add(&self, container: Waiting) -> Locked {
-        self.add_with(container, None)
-    }
-
-    /// Like [`add`](Self::add), but also sets [`Row::next`].
-    pub(crate) fn add_with(&self, container: Waiting, next: Option<Next>) -> Locked {
         let (waits_for, age_ms) = match &container {
             Waiting::Parked(parked) => {
                 (WaitsFor::ChildOf(parked.claim.clone()), now_ms().saturating_sub(parked.since_ms))
@@ -155,7 +156,7 @@ impl Pool {
         };
         let now = Instant::now();
         let since = now.checked_sub(Duration::from_millis(age_ms)).unwrap_or(now);
-        let row = Arc::new(Row { waits_for, since, next, container: Arc::new(container.into()) });
+        let row = Arc::new(Row { waits_for, since, container: Arc::new(container.into()) });
         let container = Arc::clone(&row.container).try_lock_owned().expect("INVARIANT: nobody else has it yet");
         self.change(|rows| {
             let place = rows.partition_point(|(other, _)| other.since <= since);
@@ -351,7 +352,7 @@ mod tests {
             made_with,
             of_rows: false,
         };
-        Spare { fork, container: parked_of(step).container, commits_exactly: true, recreated_directory: false }
+        Spare { fork, container: parked_of(step).container }
     }
 
     #[tokio::test(start_paused = true)]

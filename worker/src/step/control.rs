@@ -31,7 +31,7 @@ pub(super) async fn start<E: Engine>(context: &Context<E>, task: &mut Task, cont
         Base::Parent { snapshot: None, .. } => return Err(End::infra(InfraStage::Prepare, InfraCause::SnapshotLost)),
     };
     container::remove(context, task.workspace.container()).await;
-    create_container(context, task, image).await?;
+    create_container(context, task, image, None).await?;
     for copies in copies {
         unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, copy(context, task, copies)).await??;
     }

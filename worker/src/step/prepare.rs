@@ -117,8 +117,7 @@ async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> 
                     return Ok(Prepared::Image(fork.snapshot.0));
                 }
                 Inherited::Snapshot(fork) => {
-                    create_container(context, task, fork.snapshot.to_string()).await?;
-                    task.workspace.join(context, &task.job, *fork).await;
+                    create_container(context, task, fork.snapshot.to_string(), Some(*fork)).await?;
                 }
                 Inherited::Lost => return Err(End::infra(InfraStage::Prepare, InfraCause::SnapshotLost)),
             }
@@ -164,12 +163,11 @@ async fn start_from<E: Engine>(
     fork: Option<Fork>,
 ) -> Result<(), End> {
     let Some(fork) = fork else {
-        return create_container(context, task, image).await;
+        return create_container(context, task, image, None).await;
     };
     let taken = task.workspace.take_spare(context, &task.attempt, &task.job, &fork).await;
     if !taken.map_err(|error| End::infra(InfraStage::Prepare, format!("the worker's disk: {error}")).outside())? {
-        create_container(context, task, image).await?;
-        task.workspace.join(context, &task.job, fork).await;
+        create_container(context, task, image, Some(fork)).await?;
     }
     Ok(())
 }
@@ -208,6 +206,7 @@ pub(super) async fn create_container<E: Engine>(
     context: &Context<E>,
     task: &mut Task,
     image: String,
+    fork: Option<Fork>,
 ) -> Result<(), End> {
     check_stop(&task.attempt.stop)?;
     if SnapshotId::is_named_by(&image) {
@@ -226,16 +225,16 @@ pub(super) async fn create_container<E: Engine>(
     if !task.job.spec.features.members().is_empty() {
         Box::pin(members::prepare(context, task, &image)).await?;
     }
-    let Created { volumes } =
-        match task.workspace.create(context, &task.job, image.clone(), features::command_of(context, task)).await {
-            Ok(created) => created,
-            Err(error @ EngineError::NoImage { .. }) => return Err(image_lost(context, task, image, error).await),
-            Err(EngineError::CannotStart { reason, .. }) if !task.job.spec.features.shape.is_empty() => {
-                return Err(End::wrong_shape(&reason));
-            }
-            // Have the container removed, because it might exist although the Engine did not respond.
-            Err(error) => return Err(End { may_still_run: true, ..End::unprepared(error) }),
-        };
+    let command = features::command_of(context, task);
+    let Created { volumes, .. } = match task.workspace.create(context, &task.job, image.clone(), command, fork).await {
+        Ok(created) => created,
+        Err(error @ EngineError::NoImage { .. }) => return Err(image_lost(context, task, image, error).await),
+        Err(EngineError::CannotStart { reason, .. }) if !task.job.spec.features.shape.is_empty() => {
+            return Err(End::wrong_shape(&reason));
+        }
+        // Have the container removed, because it might exist although the Engine did not respond.
+        Err(error) => return Err(End { may_still_run: true, ..End::unprepared(error) }),
+    };
     // Warn that snapshots do not include the image's volumes. Do so only for the step that starts from the image, and
     // only if a child step might need its files.
     let has_children = task.job.handover != Handover::Nothing && matches!(task.job.base, Base::Image { .. });

@@ -51,13 +51,8 @@ impl Workspace {
             Ok(inherited)
         };
         let committed = match take_parked(context, child, job, key).await? {
-            Taken::Container(parked, next) => {
+            Taken::Container(parked) => {
                 self.continue_in(&parked);
-                if let Some(next) = next {
-                    // Keep the container reusable, so that it can go to another data set row after the last step of
-                    // this row.
-                    self.pass_on(context, job, *next);
-                }
                 return found("parked", Inherited::Container);
             }
             Taken::Snapshot(id) => Some(id),
@@ -86,18 +81,32 @@ impl Workspace {
     }
 
     /// Creates the workspace's container from an image or a snapshot that the Engine has. `command` is the first
-    /// command that it will run.
+    /// command that it will run. `fork` names the step's siblings, if it can have any.
     pub(crate) async fn create<E: Engine>(
-        &self,
+        &mut self,
         context: &Context<E>,
         job: &Job,
         image: String,
         command: CommandSpec,
+        fork: Option<Fork>,
     ) -> Result<Created, EngineError> {
+        self.next = None;
+        let origin = fork.map(|fork| self.join(context, job, fork));
+        let for_resets = matches!(self.next, Some(Next::Reset(_)));
         let name = self.container.clone();
         let MadeWith { tenant, network, shape } = self.made_with.clone();
         let hosts = job.spec.features.sidecars().map(|service| service.name.clone()).collect();
-        let spec = ContainerSpec { name, image, command, resources: job.spec.resources, network, tenant, shape, hosts };
+        let spec = ContainerSpec {
+            name,
+            image,
+            command,
+            resources: job.spec.resources,
+            network,
+            tenant,
+            shape,
+            hosts,
+            for_resets,
+        };
         if policy::expects_exchange(job) {
             context.engine.expect_snapshot(&spec.name);
         }
@@ -108,6 +117,10 @@ impl Workspace {
             let reason = "supervisors no longer work here".to_owned();
             return Err(EngineError::Refused { operation: "create", status: 409, reason });
         }
+        if let Err(why) = created.resettable {
+            self.lose(why);
+        }
+        self.origin = origin.or(self.origin);
         Ok(created)
     }
 
@@ -120,9 +133,8 @@ impl Workspace {
 
 /// What a child step gets when it tries to take over its parent's container.
 enum Taken {
-    /// The child has taken the container, and that is recorded on disk. The second value says whether a sibling can
-    /// reuse the container afterwards.
-    Container(Box<ParkedContainer>, Option<Box<Next>>),
+    /// The child has taken the container, and that is recorded on disk.
+    Container(Box<ParkedContainer>),
     /// The child cannot continue in the container, but this snapshot has the same files.
     Snapshot(SnapshotId),
     /// No container was kept for the parent step, or the container is gone.
@@ -187,7 +199,7 @@ async fn take_parked<E: Engine>(
         return Err(error.into());
     }
     metrics::counter!(COMMITS_AVOIDED).increment(1);
-    Ok(Taken::Container(parked, locked.row.next.clone().map(Box::new)))
+    Ok(Taken::Container(parked))
 }
 
 /// Returns the reason, if any, why a step cannot run in the container that its parent has left. If the step fits, this

@@ -2,7 +2,6 @@
 
 use longshore_engine::{Cleaned, Committed, ContainerName, Engine, EngineError, SnapshotForm};
 use longshore_protocol::SnapshotId;
-use longshore_protocol::reuse::ContainerUse;
 use tokio::time::Instant;
 
 use super::Workspace;
@@ -14,12 +13,11 @@ impl Workspace {
     /// Turns the container into a snapshot. P16: call only after the command's output and result are on disk, because
     /// the supervisor discards them.
     pub(crate) async fn commit<E: Engine>(
-        &mut self,
+        &self,
         context: &Context<E>,
         id: &SnapshotId,
         cause: Cause,
     ) -> Result<Committed, EngineError> {
-        self.lose(ContainerUse::FilesKept);
         commit(context, &self.container, id, cause, snapshot_form(self.may_exchange)).await
     }
 }

@@ -50,10 +50,7 @@ impl Workspace {
                     may_exchange,
                     since_ms,
                 };
-                // Store `next` with the container only if the container can be reset. Otherwise sibling steps should
-                // learn now that they cannot reuse it, and not after the child step has run.
-                let passed_on = next.take_if(|next| matches!(next, Next::Reset(_)));
-                Some(context.pool.add_with(Waiting::Parked(Box::new(parked)), passed_on))
+                Some(context.pool.add(Waiting::Parked(Box::new(parked))))
             }
             Fate::Reset => match next.take() {
                 Some(Next::Reset(spare)) => Some(context.pool.add(Waiting::Spare(Box::new(spare)))),
@@ -117,7 +114,7 @@ impl Release {
 /// Prepares a container for its next user by cleaning, resetting or stopping it. If that fails, the container is
 /// removed from the pool.
 pub(super) async fn make_ready<E: Engine>(context: &Context<E>, mut locked: Locked) {
-    match &mut *locked.container {
+    match &*locked.container {
         Waiting::Parked(parked) => {
             if let Err(because) = commit::clean(context, &parked.container).await {
                 let _ = evict::evict_parked(context, &mut locked, Cause::Unfit, Some(because)).await;
@@ -125,11 +122,7 @@ pub(super) async fn make_ready<E: Engine>(context: &Context<E>, mut locked: Lock
             return;
         }
         Waiting::Spare(spare) => match context.engine.reset(&spare.container).await {
-            Ok(Reset::Ready { commits_exactly, recreated_directory }) => {
-                spare.commits_exactly = commits_exactly;
-                spare.recreated_directory = recreated_directory;
-                return;
-            }
+            Ok(Reset::Ready) => return,
             Ok(Reset::Unfit { why, because }) => {
                 tracing::debug!(container = %spare.container, because, "no sibling can use a container");
                 context.pool.losses.add(spare.fork.clone(), why);

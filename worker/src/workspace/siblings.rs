@@ -4,8 +4,8 @@
 use std::io;
 use std::time::Duration;
 
-use longshore_engine::Engine;
 use longshore_engine::clock::now_ms;
+use longshore_engine::{Engine, EngineError};
 use longshore_protocol::SnapshotId;
 use longshore_protocol::job::Job;
 use longshore_protocol::reuse::ContainerUse;
@@ -46,12 +46,13 @@ impl Workspace {
         job: &Job,
         fork: &Fork,
     ) -> io::Result<bool> {
-        if fork.made_with.misfit(&job.tenant, &job.spec).is_some() {
+        if !policy::shares_with_siblings(job) || fork.made_with.misfit(&job.tenant, &job.spec).is_some() {
             return Ok(false);
         }
         let Ok(Some(spare)) = timeout(RESET_WAIT, context.pool.take_spare(fork)).await else { return Ok(false) };
-        if let Err(why) = fit(context, job, &spare).await {
-            context.pool.losses.add(spare.fork, why);
+        if let Err(error) = fit(context, job, &spare).await {
+            tracing::info!(container = %spare.container, %error, "cannot use a spare container");
+            context.pool.losses.add(spare.fork, ContainerUse::ResetFailed);
             container::remove(context, &spare.container).await;
             return Ok(false);
         }
@@ -72,55 +73,29 @@ impl Workspace {
         // Assign the container to the workspace first, so that the attempt's end removes the container after an error.
         self.continue_in(&taken);
         context.attempts.take_container(&child.claim, &taken).await?;
-        self.pass_on(context, job, Next::Reset(spare));
+        self.next = Some(Next::Reset(spare));
         Ok(true)
     }
 
-    /// Prepares a new container for later reuse by siblings, and records why a new container was needed. Call before
-    /// sources are injected, while the container has exactly the parent's files.
-    pub(crate) async fn join<E: Engine>(&mut self, context: &Context<E>, job: &Job, fork: Fork) {
+    /// Decides whether the container that the step is about to create will be reset for siblings. Returns why the step
+    /// needs a new container.
+    pub(super) fn join<E: Engine>(&mut self, context: &Context<E>, job: &Job, fork: Fork) -> ContainerUse {
         let lost = context.pool.losses.take(&fork);
-        if lost.is_some() {
-            context.engine.expect_resets();
-        }
-        let has_baseline = self.set_baseline(context, job, fork).await;
-        self.origin = Some(match lost {
+        // A cached step has a snapshot even if it has only one child, and the first reset costs a helper container.
+        let has_siblings = job.spec.features.row.is_some() || !fork.snapshot.is_cached() || lost.is_some();
+        match lost {
             _ if job.spec.features.fresh => ContainerUse::Fresh,
             _ if self.made_with.misfit(&job.tenant, &job.spec).is_some() => ContainerUse::Unshared,
             _ if !self.may_share(context) => ContainerUse::Disabled,
-            // Do not give "unreadable layers" as the reason for the new container if the layers can be read now. The
-            // earlier container could not be reused only because resets had not been enabled yet.
-            Some(ContainerUse::NoLayers) if has_baseline => ContainerUse::NoneWaiting,
-            lost => lost.unwrap_or(ContainerUse::NoneWaiting),
-        });
-    }
-
-    /// Records the container's current files, so that it can be reset to them for a sibling. Returns whether a reset
-    /// will be possible.
-    async fn set_baseline<E: Engine>(&mut self, context: &Context<E>, job: &Job, fork: Fork) -> bool {
-        let spare =
-            Spare { fork, container: self.container.clone(), commits_exactly: true, recreated_directory: false };
-        self.pass_on(context, job, Next::Reset(spare));
-        if !matches!(self.next, Some(Next::Reset(_))) {
-            return false;
-        }
-        match context.engine.set_baseline(&self.container).await {
-            Ok(Ok(())) => return true,
-            Ok(Err(why)) => self.lose(why),
-            Err(error) => {
-                tracing::info!(container = %self.container, %error, "cannot record a container's files");
-                self.lose(ContainerUse::ResetFailed);
+            _ if !policy::shares_with_siblings(job) => ContainerUse::FilesKept,
+            lost => {
+                let spare = Spare { fork, container: self.container.clone() };
+                self.next = Some(Next::Reset(spare));
+                if !context.pool.expects_resets(has_siblings) {
+                    self.lose(ContainerUse::NoneWaiting);
+                }
+                lost.unwrap_or(ContainerUse::NoneWaiting)
             }
-        }
-        false
-    }
-
-    /// Stores `next`, which says whether a sibling can reuse the container. Reuse is ruled out if this step or this
-    /// worker does not allow it.
-    pub(super) fn pass_on<E: Engine>(&mut self, context: &Context<E>, job: &Job, next: Next) {
-        self.next = self.may_share(context).then_some(next);
-        if !policy::leaves_container_to_sibling(job) {
-            self.lose(ContainerUse::FilesKept);
         }
     }
 
@@ -134,22 +109,10 @@ impl Workspace {
     }
 }
 
-/// Prepares a container that a sibling step has left for this step, or returns the reason why this step cannot use it.
-async fn fit<E: Engine>(context: &Context<E>, job: &Job, spare: &Spare) -> Result<(), ContainerUse> {
-    if policy::may_be_committed(job) && !spare.commits_exactly {
-        return Err(ContainerUse::FilesKept);
-    }
-    if job.spec.features.row.is_some() && spare.recreated_directory {
-        return Err(ContainerUse::Irreversible);
-    }
-    let fit = async {
-        // Check that the container is still running. An Engine restart stops all spare containers, and each stopped
-        // container would cost the step one attempt.
-        context.engine.ping(&spare.container).await?;
-        context.engine.set_limits(&spare.container, &job.spec.resources).await
-    };
-    fit.await.map_err(|error| {
-        tracing::info!(container = %spare.container, %error, "cannot use a spare container");
-        ContainerUse::ResetFailed
-    })
+/// Prepares a container that a sibling step has left for this step.
+async fn fit<E: Engine>(context: &Context<E>, job: &Job, spare: &Spare) -> Result<(), EngineError> {
+    // Check that the container is still running. An Engine restart stops all spare containers, and each stopped
+    // container would cost the step one attempt.
+    context.engine.ping(&spare.container).await?;
+    context.engine.set_limits(&spare.container, &job.spec.resources).await
 }

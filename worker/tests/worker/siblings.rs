@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use longshore_engine::EngineError;
-use longshore_protocol::Outcome;
 use longshore_protocol::control::Control;
 use longshore_protocol::event::Finished;
 use longshore_protocol::features::Row;
 use longshore_protocol::job::{Handover, Job, Network};
 use longshore_protocol::reuse::ContainerUse::{self, FilesKept, Fresh, NoneWaiting, Reused};
+use longshore_protocol::{Outcome, SnapshotId};
 
 use crate::adoption::the_container;
 use crate::fleet::{Fleet, claim};
@@ -87,7 +87,7 @@ async fn rows_say_why_their_container_is_new() {
     let mut jobs = ["a", "b", "c", "fresh", "kept", "d"].map(|name| row(fleet.child(name, CHANGES, &parent)));
     jobs[3].spec.features.fresh = true;
     jobs[4].handover = Handover::Always;
-    for (job, expected) in jobs.iter().zip([NoneWaiting, Reused, Reused, Fresh, Reused, FilesKept]) {
+    for (job, expected) in jobs.iter().zip([NoneWaiting, Reused, Reused, Fresh, FilesKept, Reused]) {
         assert_eq!(container_use(&mut fleet, job).await, Some(expected), "{}", job.step);
     }
     let no_row = fleet.child("no-row", ADDS, &parent);
@@ -123,25 +123,21 @@ async fn rows_from_an_image_share_a_container_also_if_they_fail() {
 }
 
 #[tokio::test]
-async fn the_child_of_a_row_leaves_the_container_to_the_next_row() {
+async fn the_only_child_of_a_cached_step_starts_no_helper_and_later_siblings_do() {
     let mut fleet = Fleet::new().await;
-    let (worker, parent) = forked(&mut fleet).await;
-    for (name, expected) in [("a", NoneWaiting), ("b", Reused), ("c", Reused)] {
-        let answer = fleet.run_job(&live(row(fleet.child(name, &format!("{ADDS}; [ ! -e /test ]"), &parent)))).await;
-        assert_eq!((&answer.result.outcome, answer.result.container_use), (&Outcome::Passed, Some(expected)));
-        let test = row(fleet.child(&format!("{name}-test"), "cat /added; echo x > /test", &answer));
-        assert_eq!(container_use(&mut fleet, &test).await, Some(Reused));
+    let (worker, _) = fleet.started().await;
+    let id = SnapshotId(format!("longshore/cache:{}", "0a".repeat(20)));
+    let parent = passed_parent(&mut fleet, Handover::Cached { id }).await;
+    for (name, is_reused) in [("only", false), ("second", false), ("third", true)] {
+        assert_eq!(child_reuses(&mut fleet, name, ADDS, &parent).await, is_reused, "{name}");
     }
-    assert_eq!(["create", "commit"].map(|call| fleet.engine.calls(call)), [3, 1]);
     worker.stop().await;
-    assert_eq!(fleet.containers().await, [""; 0]);
 }
 
 #[tokio::test]
-async fn a_step_that_may_be_committed_takes_no_container_whose_snapshot_would_differ() {
+async fn a_step_that_may_be_committed_takes_no_container_of_a_sibling() {
     for handover in [Handover::Live, Handover::Snapshot] {
         let mut fleet = Fleet::new().await;
-        fleet.engine.resets_spoil_commits();
         let (worker, parent) = forked(&mut fleet).await;
         for (name, expected) in [("a", NoneWaiting), ("b", Reused)] {
             let leaf = row(fleet.child(name, ADDS, &parent));
@@ -175,7 +171,7 @@ async fn a_sibling_whose_files_are_needed_keeps_the_container() {
     let keeps = fleet.run_job(&live(fleet.child("keeps", ADDS, &parent))).await;
     assert!(!child_reuses(&mut fleet, "next", ADDS, &parent).await);
     assert!(!child_reuses(&mut fleet, "grandchild", "cat /f /added", &keeps).await);
-    assert_eq!(fleet.engine.calls("create"), 3);
+    assert_eq!(fleet.engine.calls("create"), 3, "one each for the parent, for `keeps`, and for the other siblings");
     worker.stop().await;
 }
 
@@ -193,7 +189,7 @@ async fn a_slow_reset_does_not_hold_up_the_next_sibling() {
 
 #[tokio::test]
 async fn a_container_that_fails_costs_no_attempt() {
-    for call in ["set_baseline", "reset", "ping"] {
+    for call in ["reset", "ping"] {
         let mut fleet = Fleet::new().await;
         fleet.engine.fail_next(call, EngineError::Gone { name: "it".to_owned() });
         let (worker, parent) = forked(&mut fleet).await;
@@ -235,7 +231,7 @@ async fn a_worker_that_parks_nothing_resets_nothing() {
     for name in ["first", "second"] {
         assert!(!child_reuses(&mut fleet, name, ADDS, &parent).await);
     }
-    assert_eq!(fleet.engine.calls("set_baseline"), 0);
+    assert_eq!(fleet.engine.calls("reset"), 0);
     worker.stop().await;
 }
 
@@ -273,7 +269,11 @@ async fn p10_a_sibling_survives_a_restart_before_and_after_it_took_the_container
         fleet.engine.raise("restarted");
         assert_eq!(fleet.finished_of(&claim(&job)).await.result.outcome, Outcome::Passed, "{killed_at:?}");
         assert_eq!(the_container(&fleet) == container, adopted, "{killed_at:?}");
-        assert_eq!(child_reuses(&mut fleet, "third", ADDS, &parent).await, !adopted, "adoption loses the baseline");
+        assert_eq!(
+            child_reuses(&mut fleet, "third", ADDS, &parent).await,
+            !adopted,
+            "an adopted container is not reset"
+        );
         worker.stop().await;
         assert_eq!(fleet.containers().await, [""; 0]);
     }

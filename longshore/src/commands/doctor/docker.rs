@@ -5,7 +5,7 @@ use std::time::Duration;
 use longshore_engine::prelude::*;
 use longshore_engine::{EngineError, EngineInfo, ExecMode, Unenforced, WorkerSetup};
 use longshore_protocol::RunId;
-use longshore_worker_docker::{DockerEngine, sees_layers};
+use longshore_worker_docker::DockerEngine;
 
 use super::check::{Check, CheckState};
 use super::disk::nearest_existing;
@@ -28,7 +28,6 @@ pub(super) async fn check(address: Option<&str>) -> Vec<Check> {
             let mut checks = vec![version(&info), storage_driver(&info)];
             checks.extend(limits(&info));
             checks.extend(containers(&engine).await);
-            checks.push(siblings(&info));
             checks
         }
         Err(failure) => vec![Check::problem("Docker", failure)],
@@ -77,21 +76,27 @@ fn limits(info: &EngineInfo) -> Vec<Check> {
 
 /// Checks whether a worker that runs as this user can reuse containers between steps that start from the same files
 /// (`docs/internals/decisions/siblings.md`).
-fn siblings(info: &EngineInfo) -> Check {
-    if sees_layers(info) {
-        let how =
-            if WorkerSetup::is_unprivileged() { "; a helper container reads the layers for this user" } else { "" };
-        return Check::new("fan-out", CheckState::Ok, format!("children and rows share containers{how}"));
+async fn siblings(engine: &DockerEngine, is_supervised: bool) -> Check {
+    let reset = match runtime() {
+        Some(runtime) => Err(format!("containers run under {runtime}")),
+        None if is_supervised => engine.try_reset().await,
+        None => Err("containers have no supervisor".to_owned()),
+    };
+    match reset {
+        Ok(()) => Check::new("fan-out", CheckState::Ok, "children and rows share containers"),
+        Err(because) => {
+            Check::new("fan-out", CheckState::Warning, format!("each child and row gets a new container: {because}"))
+                .hint("steps work all the same; see \"Siblings in the same container\" in docs/containers.md")
+        }
     }
-    Check::new(
-        "fan-out",
-        CheckState::Warning,
-        "each child of a step gets a new container, about as slowly as by `docker run`",
-    )
-    .hint("sharing needs overlayfs, and as root CAP_SYS_ADMIN and the Engine's directory; steps work all the same")
 }
 
-/// Runs test containers, as a worker does, to see how commands run, make snapshots and reach the network.
+fn runtime() -> Option<String> {
+    std::env::var("LONGSHORE_RUNTIME").ok().filter(|runtime| !runtime.is_empty())
+}
+
+/// Runs test containers, as a worker does, to see how commands run, make snapshots, reach the network and share
+/// containers.
 async fn containers(engine: &DockerEngine) -> Vec<Check> {
     let unchecked = |why: String| vec![Check::new(COMMANDS, CheckState::NotChecked, why)];
     let dir = match StateDir::path() {
@@ -148,8 +153,7 @@ async fn snapshots(engine: &DockerEngine, may_exchange: bool) -> Check {
 
 async fn network(engine: &DockerEngine) -> Check {
     let name = "network";
-    let runtime = std::env::var("LONGSHORE_RUNTIME").ok().filter(|runtime| !runtime.is_empty());
-    let routed = match runtime {
+    let routed = match runtime() {
         Some(runtime) => Err(format!("containers run under {runtime}")),
         None => engine.try_routing().await,
     };
@@ -167,7 +171,9 @@ async fn try_containers(engine: &DockerEngine, duty: WorkerSetup) -> Result<Vec<
     engine.begin(duty).await?;
     let mode = engine.exec_mode().await;
     let snapshots = snapshots(engine, may_exchange).await;
-    let network = if matches!(mode, Ok(ExecMode::Supervised)) {
+    let is_supervised = matches!(mode, Ok(ExecMode::Supervised));
+    let siblings = siblings(engine, is_supervised).await;
+    let network = if is_supervised {
         network(engine).await
     } else {
         Check::new("network", CheckState::NotChecked, "`internet` and `allow` need a supervisor")
@@ -178,5 +184,5 @@ async fn try_containers(engine: &DockerEngine, duty: WorkerSetup) -> Result<Vec<
     if let Err(error) = engine.remove_dead(|worker, has_exited| has_exited && is_doctors(worker)).await {
         tracing::debug!(%error, "cannot remove the container left by a killed `longshore doctor`");
     }
-    Ok(vec![commands(mode?), snapshots, network])
+    Ok(vec![commands(mode?), snapshots, network, siblings])
 }

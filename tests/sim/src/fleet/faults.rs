@@ -9,7 +9,7 @@ use crate::plan::Fault;
 use crate::world::lock;
 
 /// Calls of an Engine that may fail.
-const FAILING_CALLS: [&str; 16] = [
+const FAILING_CALLS: [&str; 15] = [
     "create",
     "start",
     "commit",
@@ -21,7 +21,6 @@ const FAILING_CALLS: [&str; 16] = [
     "snapshot_exists",
     "containers",
     "remove_snapshot",
-    "set_baseline",
     "reset",
     "ping",
     "find_image",

@@ -13,8 +13,7 @@ pub(crate) use self::create::{
     own_network, supervised_body, unprivileged_user,
 };
 pub(crate) use self::ipv6::Ipv6;
-pub(crate) use self::layer::layer_of;
-pub use self::layer::sees_layers;
+pub(crate) use self::layer::{has_own_root, layer_of};
 pub(crate) use self::shape::{added_paths, has_cache_at, is_wrong_shape, mount_points, with_shape};
 pub(crate) use self::start::{start, start_attached};
 pub(crate) use self::stop::{await_end, list, names_of, remove, stop};

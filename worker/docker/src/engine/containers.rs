@@ -9,7 +9,6 @@ use longshore_engine::{
 use longshore_protocol::features::{Probe, Service};
 use longshore_protocol::job::Resources;
 use longshore_protocol::output::Offsets;
-use longshore_protocol::reuse::ContainerUse;
 
 use crate::{DockerEngine, containers, lifecycle, recovery, volumes};
 
@@ -38,14 +37,6 @@ impl Containers for DockerEngine {
 impl Reuse for DockerEngine {
     async fn clean(&self, container: &ContainerName) -> Result<Cleaned, EngineError> {
         self.parts.supervisors.clean(container).await
-    }
-
-    async fn set_baseline(&self, container: &ContainerName) -> Result<Result<(), ContainerUse>, EngineError> {
-        self.parts.supervisors.set_baseline(container).await
-    }
-
-    fn expect_resets(&self) {
-        self.parts.supervisors.expect_resets();
     }
 
     async fn reset(&self, container: &ContainerName) -> Result<Reset, EngineError> {

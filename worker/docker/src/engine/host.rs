@@ -36,6 +36,7 @@ impl Host for DockerEngine {
     async fn begin(&self, duty: WorkerSetup) -> Result<(), EngineError> {
         self.parts.api.set_worker(&duty.worker);
         Box::pin(recovery::at_start(&self.parts, &duty.dir)).await?;
+        Box::pin(self.parts.supervisors.resume_roots(&duty.dir)).await?;
         if duty.runtime.is_some() {
             return Box::pin(setup::begin_under_runtime(&self.parts, duty)).await;
         }
@@ -54,7 +55,7 @@ impl Host for DockerEngine {
     async fn end(&self) {
         self.parts.ipv6.end().await;
         self.parts.next_load.end().await;
-        // Stop the helper container that reads layers before removing the containers that hold network namespaces. Some
+        // Stop the helper containers before removing the containers that hold network namespaces. Some
         // Engines can deadlock when several containers end at the same time.
         self.parts.supervisors.end_helpers().await;
         let settle = Box::pin(recovery::settle(&self.parts, |worker| worker.as_str() == self.parts.api.worker()));

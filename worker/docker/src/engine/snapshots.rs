@@ -11,12 +11,22 @@ use longshore_protocol::SnapshotId;
 use tokio::sync::mpsc;
 
 use crate::api::errors::lacks_layer;
-use crate::{DockerEngine, exchange, layers, recovery, snapshots};
+use crate::{DockerEngine, containers, exchange, layers, recovery, snapshots, switched};
 
 impl Snapshots for DockerEngine {
     async fn commit(&self, container: &ContainerName, snapshot: &SnapshotId) -> Result<Committed, EngineError> {
         recovery::before_use(&self.parts).await?;
-        self.parts.snapshots.commit(&self.parts.supervisors, container, snapshot).await
+        let parts = &self.parts;
+        let inspected = parts.api.inspect(container.as_str()).await?;
+        snapshots::check_idle(&parts.supervisors, container, &inspected).await?;
+        if containers::has_own_root(&inspected) {
+            return switched::commit(parts, container, &inspected, snapshot).boxed().await;
+        }
+        parts
+            .snapshots
+            .commit_files(&parts.supervisors, container, inspected, snapshot, SnapshotForm::Fastest)
+            .boxed()
+            .await
     }
 
     fn expect_snapshot(&self, container: &ContainerName) {

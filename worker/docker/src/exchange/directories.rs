@@ -26,13 +26,9 @@ impl Directory {
         Ok(layers.into_iter().map(|located| Some(Self { home: home.clone(), located: located? })).collect())
     }
 
-    /// Refuses to make a tar of a layer whose holes would fill this disk, because a tar has them as zeros.
     pub(super) async fn pack(&self, parts: &Parts, format: LayerFormat) -> Result<LayerReader, EngineError> {
         if format == LayerFormat::Tar {
-            let Survey { contents, stored_bytes } = self.survey(parts).await?;
-            if contents.free.is_some_and(|free| contents.bytes.saturating_sub(stored_bytes) > free) {
-                snapshots::assess(&contents)?;
-            }
+            snapshots::check_holes(&self.survey(parts).await?)?;
         }
         let layer = self.located.directory.clone();
         Ok(Box::new(parts.supervisors.in_layers(&self.home, move |store| store.pack(layer, format)).await?))

@@ -1,19 +1,16 @@
 //! Turns exchanged layers into ordinary ones. The Engine cannot do that, because it knows only their placeholders.
 
-use std::io::{self, Read as _};
 use std::path::Path;
 
 use longshore_engine::EngineError;
-use longshore_engine::layers::{Digest, LayerFormat, LayerPiece, LayerReader, Layered, Load};
-use longshore_engine::scratch::CHUNK_BYTES;
+use longshore_engine::layers::{LayerFormat, LayerPiece, Layered, Load};
+
 use longshore_protocol::SnapshotId;
-use longshore_protocol::process::blocking;
-use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
 
 use super::directories::Directory;
 use crate::api::{errors, local_name};
-use crate::layers;
+use crate::layers::{self, each_chunk, measure};
 use crate::parts::Parts;
 
 /// How many chunks of a layer's tar are buffered, so that packing and `docker load` overlap.
@@ -77,30 +74,4 @@ pub(super) async fn copy(
     let load = Load { snapshot, config: &image.config_with(&diff_ids), layers: &diff_ids, present: &present, scratch };
     let load = layers::load(&parts.api, &parts.snapshots, &parts.images.verification, &parts.next_load, load, received);
     tokio::try_join!(Box::pin(send), Box::pin(load)).map(drop)
-}
-
-/// A tar's diff id and size.
-async fn measure(tar: LayerReader) -> Result<(Digest, u64), EngineError> {
-    let add = |(hasher, bytes): &mut (Sha256, u64), chunk: Vec<u8>| {
-        hasher.update(&chunk);
-        *bytes += chunk.len() as u64;
-        true
-    };
-    let (hasher, bytes) = each_chunk(tar, (Sha256::new(), 0), add).await?;
-    Ok((Digest::finish(hasher), bytes))
-}
-
-/// Passes a tar to `take` on a blocking thread, until that returns `false`.
-async fn each_chunk<S: Send + 'static>(
-    mut tar: LayerReader,
-    mut state: S,
-    take: impl Fn(&mut S, Vec<u8>) -> bool + Send + 'static,
-) -> Result<S, EngineError> {
-    let read = move || loop {
-        let mut chunk = Vec::with_capacity(CHUNK_BYTES);
-        if tar.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut chunk)? == 0 || !take(&mut state, chunk) {
-            return Ok(state);
-        }
-    };
-    blocking(read).await.map_err(|error: io::Error| errors::refused("layers", 500, error.to_string()))
 }

@@ -7,16 +7,17 @@ use bollard::models::{ContainerInspectResponse, ImageInspect};
 use bollard::query_parameters::DownloadFromContainerOptionsBuilder;
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
-use longshore_engine::layers::{Digest, OrdinaryBase};
-use longshore_engine::{EngineError, ImageId};
+use longshore_engine::EngineError;
+use longshore_engine::layers::Digest;
 use longshore_supervisor::overlay::{Exchange, LayerIds, PlaceholderLayer};
 use longshore_supervisor::wire::MARKER;
 use uuid::Uuid;
 
-use crate::api::{Api, REMOVE_FILES, errors};
-use crate::images::{exchanged, layered, with_unstarted};
-use crate::layers::{Below, load_on_present};
+use crate::api::{Api, REMOVE_FILES};
+use crate::images::{layered, with_unstarted};
+use crate::layers::load_above;
 use crate::parts::Parts;
+use crate::snapshots;
 
 /// The pause between two syncs while a layer is written. A child step then waits only for what was written last.
 const SYNC_EVERY: Duration = Duration::from_secs(1);
@@ -32,6 +33,7 @@ pub(super) struct Subject<'a> {
 impl<'a> Subject<'a> {
     pub(super) async fn inspect(parts: &Parts, container: &'a str) -> Result<Box<Self>, EngineError> {
         let inspected = parts.api.inspect(container).await?;
+        snapshots::check_engines_root(container, &inspected)?;
         let parent = parts.snapshots.parent_of(container, &inspected).await?;
         let draft = parts.snapshots.draft_of_container(inspected.id.as_deref().unwrap_or_default());
         Ok(Box::new(Self { container, inspected, parent, draft }))
@@ -47,21 +49,8 @@ impl<'a> Subject<'a> {
 
 /// Loads a placeholder image on top of `parent`, under the name `draft`.
 pub(super) async fn create(parts: &Parts, parent: &ImageInspect, draft: &str) -> Result<PlaceholderLayer, EngineError> {
-    let unknown = || errors::refused("layers", 400, "the Engine does not list the image's layers".to_owned());
-    let mut layers = layered::diff_ids(parent).filter(|layers| !layers.is_empty()).ok_or_else(unknown)?;
-    let image_layers = layers.len();
-
-    let (layer, tar) = add_layer(&mut layers, None);
-    let id = parent.id.clone().map(ImageId);
-    let mut settings = parent.config.clone().unwrap_or_default();
-    // A user's image can have the label too. That does no harm as long as no exchanged layer counts as ordinary.
-    if exchanged::base_of(Some(&settings)).is_none_or(|base| base.layers > image_layers) {
-        exchanged::mark(&mut settings, &OrdinaryBase { id: id.clone(), layers: image_layers });
-    }
-    let config = layered::config(parent, &settings, &layers, &jiff::Timestamp::now().to_string());
-    let below = Below { layers: image_layers, image: id.as_ref() };
-    load_on_present(&parts.api, &parts.next_load, draft, config, below, vec![tar]).await?;
-    Ok(layer)
+    let (layer, tar) = add_layer(&mut layered::diff_ids(parent).unwrap_or_default(), None);
+    load_above(&parts.api, &parts.next_load, draft, parent, tar.into()).await.map(|()| layer)
 }
 
 /// Puts a new placeholder on top of `layers`, and returns it with its tar. A copy of a layer has an `origin`.

@@ -52,7 +52,8 @@ async fn restore_as(
         restore.missing.iter().map(|origin| placeholder::add_layer(&mut diff_ids, Some(origin))).unzip();
     let config = config(restore, &diff_ids).map_err(|error| errors::refused("layers", 400, error.to_string()))?;
     let below = Below { layers: restore.present.len(), image: restore.base.id.as_ref() };
-    load_on_present(&parts.api, &parts.next_load, draft, config, below, tars).await?;
+    load_on_present(&parts.api, &parts.next_load, draft, config, below, tars.into_iter().map(Into::into).collect())
+        .await?;
 
     let directories = tokio::select! {
         unpacked = unpack(parts, &home, &layers, pieces) => unpacked?,

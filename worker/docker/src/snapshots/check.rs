@@ -82,8 +82,16 @@ fn check_whiteouts(Contents { reserved, .. }: &Contents) -> Result<(), EngineErr
     if reserved.is_empty() { Ok(()) } else { Err(EngineError::ReservedNames { files: reserved.join(", ") }) }
 }
 
+/// Refuses to make a tar of a layer whose holes would fill this disk, because a tar has them as zeros.
+pub(crate) fn check_holes(Survey { contents, stored_bytes }: &Survey) -> Result<(), EngineError> {
+    if contents.free.is_some_and(|free| contents.bytes.saturating_sub(*stored_bytes) > free) {
+        assess(contents)?;
+    }
+    Ok(())
+}
+
 /// Refuses a layer that cannot be copied through a tar. Returns a note if the copy is larger than the original.
-pub(crate) fn assess(contents: &Contents) -> Result<Option<String>, EngineError> {
+fn assess(contents: &Contents) -> Result<Option<String>, EngineError> {
     let Contents { sparse, bytes, free, disk_bytes, .. } = contents;
     check_whiteouts(contents)?;
     let files: Vec<String> = sparse.iter().map(shown).collect();

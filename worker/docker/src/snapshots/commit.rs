@@ -9,21 +9,11 @@ use super::draft::Reach;
 use super::remove::Snapshots;
 use super::{check, config, flatten};
 use crate::api::{CONTAINERD_DRIVER, errors};
+use crate::containers::has_own_root;
 use crate::images::exchanged;
 use crate::supervised::Supervisors;
 
 impl Snapshots {
-    pub(crate) async fn commit(
-        &self,
-        supervisors: &Supervisors,
-        container: &ContainerName,
-        snapshot: &SnapshotId,
-    ) -> Result<Committed, EngineError> {
-        let inspected = self.api.inspect(container.as_str()).await?;
-        check_idle(supervisors, container, &inspected).await?;
-        Box::pin(self.commit_files(supervisors, container, inspected, snapshot, SnapshotForm::Fastest)).await
-    }
-
     /// The image from which a container was created.
     pub(crate) async fn parent_of(
         &self,
@@ -44,6 +34,7 @@ impl Snapshots {
         snapshot: &SnapshotId,
         form: SnapshotForm,
     ) -> Result<Committed, EngineError> {
+        check_engines_root(container.as_str(), &inspected)?;
         let parent = self.parent_of(container.as_str(), &inspected).await?;
         let checked = check::check(&self.api, supervisors, container, &inspected).await?;
         let draft = self.draft();
@@ -73,6 +64,14 @@ impl Snapshots {
         let bytes = if inspected.driver.as_deref() == Some(CONTAINERD_DRIVER) { bytes.max(files) } else { bytes };
         Ok(Committed { bytes, note: checked.note, way: SnapshotWay::Ordinary })
     }
+}
+
+/// Refuses a container whose files the Engine does not see. A commit would succeed without them.
+pub(crate) fn check_engines_root(container: &str, inspected: &ContainerInspectResponse) -> Result<(), EngineError> {
+    if has_own_root(inspected) {
+        return Err(errors::refused("commit", 400, format!("{container} was created for resets")));
+    }
+    Ok(())
 }
 
 /// Refuses a container in which a command runs.

@@ -19,8 +19,8 @@ mod sieve;
 mod time_limit;
 mod usage;
 
-pub(crate) use self::check::{assess, check_names};
-pub(crate) use self::commit::check_idle;
+pub(crate) use self::check::{check_holes, check_names};
+pub(crate) use self::commit::{check_engines_root, check_idle};
 pub(crate) use self::draft::Reach;
 pub(crate) use self::flatten::is_needed as needs_flattening;
 pub(crate) use self::listing::{list, watch};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use longshore_engine::{Cleaned, ContainerName, EngineError};
 use longshore_protocol::process::blocking;
 use longshore_supervisor::overlay::Listing;
-use longshore_supervisor::wire::{self, Clean, Undo};
+use longshore_supervisor::wire::{self, Clean};
 use tokio::time::timeout;
 
 use super::link::Request;
@@ -32,7 +32,7 @@ impl Supervisors {
         container: &ContainerName,
         sockets: Option<Vec<String>>,
     ) -> Result<Cleaned, EngineError> {
-        let cleaned = self.require(container).await?.clean(sockets, Undo::default()).await?;
+        let cleaned = self.require(container).await?.clean(sockets).await?;
         self.note_contents(container.as_str(), cleaned.contents);
         if let Some(path) = cleaned.blocking_table {
             return Err(EngineError::BlockingTable { path });
@@ -43,8 +43,8 @@ impl Supervisors {
 
 impl Supervised {
     /// Sends a [`Clean`], and waits for its answer.
-    pub(super) async fn clean(&self, sockets: Option<Vec<String>>, undo: Undo) -> Result<wire::Cleaned, EngineError> {
-        let clean = Clean { volumes: self.image.volumes.clone(), sockets, undo };
+    pub(super) async fn clean(&self, sockets: Option<Vec<String>>) -> Result<wire::Cleaned, EngineError> {
+        let clean = Clean { volumes: self.image.volumes.clone(), sockets };
         let call = self.link.call(|answer| Request::Clean(clean, answer));
         let slow = EngineError::Slow { operation: "clean", limit: CLEAN };
         timeout(CLEAN, call).await.unwrap_or(Err(slow))

@@ -57,6 +57,11 @@ impl Supervisors {
 
     /// Creates an empty container in which a feature can be tried, and returns its name.
     pub(crate) async fn create_for_trial(&self) -> Result<String, EngineError> {
+        let (name, body) = self.describe_trial().await?;
+        Box::pin(self.create(&name, body, None, Resources::default())).await.map(|()| name)
+    }
+
+    pub(super) async fn describe_trial(&self) -> Result<(String, ContainerCreateBody), EngineError> {
         // A restarted worker removes containers with such names.
         let name = format!("longshore.{}.sync.{}", self.api.worker(), Uuid::new_v4().simple());
         let body = ContainerCreateBody {
@@ -66,8 +71,7 @@ impl Supervisors {
             ..Default::default()
         };
         ensure_empty_image(&self.api).await?;
-        let body = containers::own_network(body, Network::None, false);
-        Box::pin(self.create(&name, body, None, Resources::default())).await.map(|()| name)
+        Ok((name, containers::own_network(body, Network::None, false)))
     }
 
     async fn create_once(
@@ -183,7 +187,7 @@ impl Supervisors {
             overlay,
             resources,
             contents: None,
-            baseline: None,
+            root: None,
             extracting: Arc::default(),
             opener: Arc::default(),
             routing: Arc::default(),

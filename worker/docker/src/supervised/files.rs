@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! DIR/supervisor-<hash>        the binary of this version
+//! DIR/layers-home              where the Engine has its layers, once a container has got a root
 //! DIR/keys, DIR/empty          for another runtime: what the keys of containers follow from, and a directory to mount
 //! DIR/c/<short>/supervisor     the same file again: a container sees its own directory only
 //! DIR/*-ca.pem                 if the operator has CA certificates; linked into each container's directory
@@ -9,8 +10,8 @@
 //! DIR/c/<short>/out            since the worker has first extracted files
 //! DIR/c/<short>/net, open      since a command has first had a proxy
 //! DIR/c/<short>/key            under another runtime, until the supervisor has read it
-//! DIR/c/<short>/originals      during a reset: the contents of the files that it puts back
-//! DIR/c/view/viewer            the program of the viewer, with its `sock`; the router has the same in `route`
+//! DIR/c/<short>/roots          the mount point of the worker's roots, if the container is to get one
+//! DIR/c/view/viewer            the program of the viewer, with its `sock`; likewise in `route` and `mount`
 //! ```
 
 use std::collections::HashSet;
@@ -165,8 +166,7 @@ impl Files {
         self.listen(container)
     }
 
-    /// Installs the binary of the viewer, the worker's one helper for reading the Engine's layers. The binary goes into
-    /// the directory of the viewer's container, where this also listens on a socket. Does blocking I/O.
+    /// Puts the program of the helpers into the directory of a helper's container, and listens there. Does blocking I/O.
     pub(super) fn install_viewer(&self, container: &str) -> io::Result<UnixListener> {
         self.make_dir(container)?;
         let dir = self.dir(container);
@@ -241,9 +241,8 @@ fn short(container: &str) -> &str {
     container.splitn(3, '.').nth(2).unwrap_or(container)
 }
 
-/// Creates a file that only the worker and a container's root can read, because it might hold data from a private
-/// image. Does blocking I/O.
-pub(super) fn create_private(path: &Path) -> io::Result<File> {
+/// Creates a file that only the worker can read. Does blocking I/O.
+fn create_private(path: &Path) -> io::Result<File> {
     File::options().write(true).create(true).truncate(true).mode(0o600).open(path)
 }
 

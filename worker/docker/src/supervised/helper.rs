@@ -3,7 +3,6 @@
 use std::io;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -13,6 +12,7 @@ use futures_util::StreamExt as _;
 use longshore_engine::EngineError;
 use longshore_protocol::job::Resources;
 use longshore_protocol::process::blocking;
+use longshore_supervisor::overlay::ROOTS;
 use tokio::net::UnixListener;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
@@ -20,22 +20,24 @@ use tokio::time::{Instant, timeout};
 use super::errors::broken;
 use super::files::Files;
 use super::start::{Begun, MOUNTED_AT};
+use super::{roots, seccomp};
 use crate::api::Api;
 use crate::containers;
 use crate::images::{EMPTY_IMAGE, ensure_empty_image};
 
-/// The viewer needs these capabilities to read files of any owner, and the overlay's `trusted.` attributes.
-const CAPABILITIES: [&str; 2] = ["DAC_OVERRIDE", "SYS_ADMIN"];
+/// With these capabilities a helper can read and create files of any owner, mode and type, with the overlay's
+/// `trusted.` attributes.
+const FOR_LAYERS: [&str; 7] = ["DAC_OVERRIDE", "SYS_ADMIN", "CHOWN", "FOWNER", "FSETID", "MKNOD", "SETFCAP"];
 
-/// A layer from another host can have files of any owner, mode and type.
-const CAPABILITIES_TO_EXCHANGE: [&str; 5] = ["CHOWN", "FOWNER", "FSETID", "MKNOD", "SETFCAP"];
+/// The first two let the mounter enter a container's mount namespace. An overlay works with the rights of whoever has
+/// mounted it, and needs the third to keep a file's inode number when the file is first written.
+const FOR_ROOTS: [&str; 3] = ["SYS_PTRACE", "SYS_CHROOT", "DAC_READ_SEARCH"];
 
 /// The timeout for the helper to connect. The helper connects within a millisecond, or within seconds on a host that is
 /// swapping. A step is waiting meanwhile.
 const CONNECT: Duration = Duration::from_secs(5);
 
-/// The timeout for a response from the helper container. Comparing a container's files reads a few MiB at most, so a
-/// helper that is silent for this long is frozen.
+/// The timeout for a response from the helper container. A call that can take longer sets its own.
 const ANSWER: Duration = Duration::from_secs(30);
 
 /// The minimum time between a failed start of the helper and the next try. An Engine that refuses a helper is likely to
@@ -49,18 +51,18 @@ const END: Duration = Duration::from_secs(2);
 #[derive(Clone, Copy)]
 pub(super) enum Role<'a> {
     /// `longshore.<worker>.view` reads and exchanges the layers in this directory
-    /// (`docs/internals/decisions/siblings.md`).
+    /// (`docs/internals/decisions/exchange.md`).
     Viewer(&'a Path),
     /// `longshore.<worker>.route` changes the network namespaces whose sockets the worker passes to it.
     Router,
+    /// `longshore.<worker>.mount` gives containers [new roots](super::roots) on the layers in this directory.
+    Mounter(&'a Path),
 }
 
 #[derive(Default)]
 pub(super) struct Helper {
     /// The container's name, from its first start.
     name: OnceLock<String>,
-    /// Whether the helper is worth starting, which takes as long as starting a step's container.
-    is_wanted: AtomicBool,
     state: Mutex<HelperState>,
 }
 
@@ -84,11 +86,12 @@ struct Running {
 }
 
 impl Helper {
-    pub(super) fn want(&self) {
-        self.is_wanted.store(true, Ordering::Relaxed);
+    /// Whether [`claim`](Self::claim) would fail at once, because the helper's last start has.
+    pub(super) fn has_failed(&self) -> bool {
+        self.state.try_lock().is_ok_and(|state| matches!(*state, HelperState::Failed(at) if at.elapsed() <= RETRY))
     }
 
-    /// Returns a connection to the helper, which `open` dedicates to a baseline or to a call.
+    /// Returns a connection to the helper, which `open` dedicates to a container or to a call.
     /// Starts the helper if it is not running. `role` must be the same in every call.
     pub(super) async fn claim<T>(
         &self,
@@ -97,9 +100,6 @@ impl Helper {
         role: Role<'_>,
         open: fn(UnixStream) -> io::Result<T>,
     ) -> io::Result<T> {
-        if !self.is_wanted.load(Ordering::Relaxed) {
-            return Err(io::Error::other("no sibling has needed a viewer of the layers yet"));
-        }
         let mut state = self.state.lock().await;
         match &*state {
             HelperState::Running(running) => match running.accept().await.and_then(open) {
@@ -114,7 +114,11 @@ impl Helper {
             }
         }
         *state = HelperState::Interrupted;
-        let kind = if matches!(role, Role::Router) { "route" } else { "view" };
+        let kind = match role {
+            Role::Viewer(_) => "view",
+            Role::Router => "route",
+            Role::Mounter(_) => "mount",
+        };
         let name = self.name.get_or_init(|| format!("longshore.{}.{kind}", begun.duty.worker));
         let started = async {
             let running = start(api, begun, name, role).await.map_err(io::Error::other)?;
@@ -176,14 +180,14 @@ async fn start(api: &Api, begun: &Begun, name: &str, role: Role<'_>) -> Result<R
     containers::remove(api, name).await?;
     ensure_empty_image(api).await?;
     let listener = begun.listen(name, Files::install_viewer).await?;
-    containers::create(api, name, body(&begun.files.dir(name), role, begun.duty.exchanges)).await?;
+    containers::create(api, name, body(&begun.files.dir(name), role, api.worker())).await?;
     containers::start(api, name).await?;
     let pid = api.inspect(name).await?.state.and_then(|state| i32::try_from(state.pid?).ok());
     let pid = pid.filter(|pid| *pid > 0).ok_or_else(|| broken(name, "it ended at once"))?;
     Ok(Running { listener, pid })
 }
 
-fn body(own: &Path, role: Role<'_>, exchanges: bool) -> ContainerCreateBody {
+fn body(own: &Path, role: Role<'_>, worker: &str) -> ContainerCreateBody {
     let mount = |source: &Path, target: &Path| Mount {
         typ: Some(MountType::BIND),
         source: Some(source.display().to_string()),
@@ -195,11 +199,20 @@ fn body(own: &Path, role: Role<'_>, exchanges: bool) -> ContainerCreateBody {
         ..Default::default()
     };
     let mut mounts = vec![mount(own, Path::new(MOUNTED_AT))];
+    let mut host = containers::host_config(&Resources::default());
     let capabilities = match role {
         Role::Router => vec!["NET_ADMIN"],
         Role::Viewer(layers) => {
-            mounts.push(Mount { read_only: Some(!exchanges), ..mount(layers, layers) });
-            CAPABILITIES.into_iter().chain(CAPABILITIES_TO_EXCHANGE.into_iter().filter(|_| exchanges)).collect()
+            mounts.push(Mount { read_only: Some(false), ..mount(layers, layers) });
+            FOR_LAYERS.to_vec()
+        }
+        Role::Mounter(layers) => {
+            mounts.extend([mount(layers, layers), roots::volume_at(worker, ROOTS)]);
+            host.pid_mode = Some("host".to_owned());
+            // Docker's AppArmor profile refuses `mount`, and its seccomp profile refuses `pivot_root`.
+            let options = ["apparmor=unconfined".to_owned(), format!("seccomp={}", seccomp::mounter_profile())];
+            host.security_opt.get_or_insert_default().extend(options);
+            [&FOR_LAYERS[..], &FOR_ROOTS].concat()
         }
     };
     ContainerCreateBody {
@@ -212,7 +225,7 @@ fn body(own: &Path, role: Role<'_>, exchanges: bool) -> ContainerCreateBody {
             network_mode: Some("none".to_owned()),
             readonly_rootfs: Some(true),
             auto_remove: Some(true), // removes the helper even if the worker is killed
-            ..containers::host_config(&Resources::default())
+            ..host
         }),
         ..Default::default()
     }

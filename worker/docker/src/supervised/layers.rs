@@ -22,14 +22,11 @@ impl Supervisors {
     ) -> Result<T, EngineError> {
         let begun = self.begun()?;
         let store = if begun.duty.uses_viewer {
-            self.viewer.want();
             Box::pin(self.viewer.claim(&self.api, begun, Role::Viewer(home), viewer::claim_store)).await
         } else {
             LayerStore::own()
         };
-        let store = store.map_err(|error| errors::refused("supervise", 500, error.to_string()))?;
-        let answer = blocking(move || call(store)).await;
-        answer.map_err(|error| errors::refused("layers", 500, format!("{}: {error}", home.display())))
+        ask(store, home, call).await
     }
 
     /// The root of a running container, if its upper directory is a complete layer.
@@ -50,4 +47,15 @@ impl Supervisors {
         };
         blocking(find).await.map_err(|error| errors::refused("layers", 400, error.to_string()))
     }
+}
+
+/// Makes one call about the layers in `directory`.
+pub(super) async fn ask<T: Send + 'static>(
+    store: io::Result<LayerStore>,
+    directory: &Path,
+    call: impl FnOnce(LayerStore) -> io::Result<T> + Send + 'static,
+) -> Result<T, EngineError> {
+    let store = store.map_err(|error| errors::refused("supervise", 500, error.to_string()))?;
+    let answer = blocking(move || call(store)).await;
+    answer.map_err(|error| errors::refused("layers", 500, format!("{}: {error}", directory.display())))
 }

@@ -3,8 +3,8 @@
 //! 1. [`files`] has its binary, and a directory for each container;
 //! 2. [`create`] makes a container perhaps under another [`runtime`], and waits for its supervisor;
 //! 3. [`commands`] runs commands in it, [`inject`] streams files to it and [`extract`] from it, [`clean`] prepares it
-//!    for the next command, [`reset`] for a sibling (with a [`helper`], if the worker is not root), [`limits`] changes
-//!    its limits, and [`adopt`] takes it over after a restart of the worker;
+//!    for the next command, [`reset`] for a sibling (with new [`roots`] from a [`helper`]), [`limits`] changes its
+//!    limits, and [`adopt`] takes it over after a restart of the worker;
 //! 4. [`supervisors`] knows all of these containers, and [`layers`] finds their directories;
 //! 5. [`link`] talks to one supervisor, which has come through its [`door`];
 //! 6. [`routing`] leads a container's connections to the worker, through sockets from its [`opener`].
@@ -26,12 +26,15 @@ mod limits;
 mod link;
 mod opener;
 mod reset;
+mod roots;
 mod routing;
 mod runtime;
+mod seccomp;
 mod start;
 mod supervisors;
 mod wrapper;
 
+pub(crate) use self::roots::remove_dead_roots;
 pub(crate) use self::start::MOUNTED_AT;
 pub(crate) use self::supervisors::{Supervisors, volumes_of};
 pub(crate) use self::wrapper::TrustWrapper;

@@ -1,185 +1,76 @@
-//! Resets a container to the files of the parent step, so that the next step with the same parent can reuse it
-//! (`docs/internals/decisions/siblings.md`). A reset makes no Docker API calls, except to start the
-//! [viewer](super::viewer), a helper container that reads layers.
+//! Resets a container for the next step with the same parent (`docs/internals/decisions/siblings.md`): cleans it, and
+//! gives it a new [root](super::roots). A reset makes no call to the Engine.
 
-use std::fs;
-use std::io;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::{fs, io};
 
 use longshore_engine::{ContainerName, EngineError, Reset};
+use longshore_protocol::job::Resources;
 use longshore_protocol::process::blocking;
 use longshore_protocol::reuse::ContainerUse;
-use longshore_supervisor::overlay::viewer::Viewed;
-use longshore_supervisor::overlay::{Baseline, Difference, Obstacle, Overlay, Unfit};
-use longshore_supervisor::wire::{FileTime, ORIGINALS_FILE, Undo};
-use parking_lot::Mutex;
 
-use super::files::create_private;
-use super::helper::Role;
-use super::supervisors::{Notes, Routing, Supervised, Supervisors};
-
-/// Why a container is not reset.
-enum Failure {
-    Unfit(ContainerUse, String),
-    Engine(EngineError),
-}
+use super::supervisors::{Routing, Supervised, Supervisors};
+use crate::containers;
 
 impl Supervisors {
-    /// Records the files of a clean container as its baseline, the state that later resets restore. Returns the reason
-    /// if the container cannot be reset to them.
-    pub(crate) async fn set_baseline(
-        &self,
-        container: &ContainerName,
-    ) -> Result<Result<(), ContainerUse>, EngineError> {
-        let taken = self.take_baseline(&self.require(container).await?).await;
-        let taken = taken.map(|notes| Arc::new(Mutex::new(notes)));
-        if let Some(supervised) = self.containers().get_mut(container.as_str()) {
-            supervised.baseline = taken.as_ref().ok().cloned();
-        }
-        match taken {
-            Ok(_) => Ok(Ok(())),
-            Err(Failure::Unfit(why, because)) => {
-                tracing::debug!(%container, because, "a container will not be reset");
-                Ok(Err(why))
-            }
-            Err(Failure::Engine(error)) => Err(error),
-        }
-    }
-
-    /// Cleans a container, and restores its files to the state that `set_baseline` recorded.
     pub(crate) async fn reset(&self, container: &ContainerName) -> Result<Reset, EngineError> {
-        let supervised = self.require(container).await?;
-        let originals = self.begun()?.files.dir(container.as_str()).join(ORIGINALS_FILE);
-        match reset(&supervised, &originals).await {
-            Ok(ready) => Ok(ready),
-            Err(Failure::Unfit(why, because)) => Ok(Reset::Unfit { why, because }),
-            Err(Failure::Engine(error)) => Err(error),
-        }
+        self.require(container).await?.reset().await
     }
 
     /// Checks that the supervisor of an already cleaned container still responds. The check is another clean request,
     /// which changes nothing.
     pub(crate) async fn ping(&self, container: &ContainerName) -> Result<(), EngineError> {
-        self.require(container).await?.clean(Some(Vec::new()), Undo::default()).await.map(drop)
+        self.require(container).await?.clean(Some(Vec::new())).await.map(drop)
     }
 
-    /// Announces that containers will be reset. From now on, the viewer (a helper container that reads the Engine's
-    /// layers) is started when it is needed.
-    pub(crate) fn expect_resets(&self) {
-        self.viewer.want();
-    }
-
-    async fn take_baseline(&self, supervised: &Supervised) -> Result<Notes, Failure> {
-        if let Some(runtime) = self.runtime() {
-            return Err(Failure::Unfit(ContainerUse::Runtime, format!("it runs under {runtime}")));
-        }
-        let begun = self.begun()?;
-        let pid = supervised.pid;
-        let upper = supervised.layer.clone();
-        let overlay = blocking(move || Overlay::of(pid, upper.as_deref())).await.map_err(no_layers)?;
-        let needs_viewer = begun.duty.uses_viewer && !overlay.is_rootless();
-        // The future is boxed because it is large, and most workers need no helper container to read layers.
-        let viewed = if needs_viewer {
-            Some(
-                Box::pin(self.viewer.claim(&self.api, begun, Role::Viewer(overlay.home()), Viewed::claim))
-                    .await
-                    .map_err(no_layers)?,
-            )
-        } else {
-            None
-        };
-        let root = clean(supervised, Undo::default()).await?;
-        blocking(move || match viewed {
-            Some(mut viewed) => Ok(viewed.take(&overlay, root).map(|()| Notes::Viewed(viewed)).map_err(no_layers)?),
-            None => Ok(Notes::Own(Baseline::take(overlay, root).map_err(no_layers)?)),
-        })
-        .await
-    }
-}
-
-/// Converts an error from recording a container's initial files. A read error at this stage means that the worker
-/// cannot read the layers at all.
-fn no_layers(error: impl Into<Unfit>) -> Failure {
-    match error.into() {
-        Unfit { obstacle: Obstacle::Unreadable, because } => Failure::Unfit(ContainerUse::NoLayers, because),
-        other => other.into(),
-    }
-}
-
-/// Undoes the changes to a container's files since `set_baseline` recorded them, and verifies the result. After an
-/// error, the file `originals` is deleted together with the container.
-async fn reset(supervised: &Supervised, originals: &Path) -> Result<Reset, Failure> {
-    let no_baseline = || Failure::Unfit(ContainerUse::NoLayers, "it has no baseline".to_owned());
-    let notes = supervised.baseline.as_ref().ok_or_else(no_baseline)?;
-    let mut difference = clean_and_compare(supervised, notes, Undo::default(), originals.to_owned()).await?;
-    if !difference.undo.is_empty() {
-        // Undo the changes, and compare the files again. The second comparison verifies the result, whatever the
-        // supervisor's version, and records the files that were restored.
-        difference = clean_and_compare(supervised, notes, difference.undo, originals.to_owned()).await?;
-    }
-    if difference.undo.is_empty() {
-        let Difference { commits_exactly, recreated_directory, .. } = difference;
-        Ok(Reset::Ready { commits_exactly, recreated_directory })
-    } else {
-        Err(Failure::Unfit(ContainerUse::Irreversible, "its files still differ from the parent's".to_owned()))
-    }
-}
-
-/// Cleans the container, applies `undo`, and compares the files with the baseline. Returns what is left to undo, and
-/// writes the contents of the files to restore to `originals`. Cleaning comes first, so that no process can change
-/// files during the comparison.
-async fn clean_and_compare(
-    supervised: &Supervised,
-    notes: &Arc<Mutex<Notes>>,
-    undo: Undo,
-    originals: PathBuf,
-) -> Result<Difference, Failure> {
-    let had_originals = undo.content_bytes() > 0;
-    let root = clean(supervised, undo).await?;
-    let pid = supervised.pid;
-    let is_routed = matches!(*supervised.routing.lock().await, Routing::Served(_));
-    let notes = Arc::clone(notes);
-    blocking(move || {
-        if had_originals {
-            fs::remove_file(&originals)?;
-        }
-        check_ports(pid, is_routed)?;
-        Ok(notes.lock().diff(root, &originals)?)
-    })
-    .await
-}
-
-impl Notes {
-    /// Compares the container's files with the baseline, and writes the contents of the files to restore to
-    /// `originals`. Does blocking I/O.
-    fn diff(&mut self, root: Option<FileTime>, originals: &Path) -> Result<Difference, Unfit> {
-        let difference = match self {
-            Self::Own(baseline) => baseline.diff(root)?,
-            Self::Viewed(viewed) => viewed.diff(root)?,
-        };
-        if difference.undo.content_bytes() > 0 {
-            let mut file = create_private(originals)?;
-            match self {
-                Self::Own(_) => difference.write_originals(&mut file)?,
-                Self::Viewed(viewed) => viewed.write_originals(&difference, &mut file)?,
+    /// Resets a test container. The error says why that does not work.
+    pub(crate) async fn try_reset(&self) -> Result<(), String> {
+        let text = |error: EngineError| error.to_string();
+        let (name, mut body) = self.describe_trial().await.map_err(text)?;
+        let tried = async {
+            self.plan_root(&name, &mut body).await.map_err(text)?;
+            Box::pin(self.create(&name, body, None, Resources::default())).await.map_err(text)?;
+            Box::pin(self.give_root(&name)).await.map_err(|error| error.to_string())?;
+            match self.connected(&name).map_err(text)?.reset().await.map_err(text)? {
+                Reset::Ready => Ok(()),
+                Reset::Unfit { because, .. } => Err(because),
             }
-        }
-        Ok(difference)
+        };
+        let tried = tried.await;
+        self.end(&name).await;
+        self.forget(&name).await;
+        containers::remove(&self.api, &name).await.map_err(text)?;
+        self.remove_roots(&name).await;
+        tried
     }
 }
 
-/// Cleans the container, applies `undo`, and returns the change time of its root. There is no search for sockets,
-/// because a reset removes them like any other added file.
-async fn clean(supervised: &Supervised, undo: Undo) -> Result<Option<FileTime>, Failure> {
-    let cleaned = supervised.clean(Some(Vec::new()), undo).await?;
-    cleaned.unfit.map_or(Ok(cleaned.root_changed), |because| Err(Failure::Unfit(ContainerUse::ResetFailed, because)))
+impl Supervised {
+    async fn reset(&self) -> Result<Reset, EngineError> {
+        let failed = |because| Reset::Unfit { why: ContainerUse::ResetFailed, because };
+        let Some(root) = self.root.clone() else {
+            return Ok(failed("this process has not given it a root".to_owned()));
+        };
+        // There is no search for sockets, because they go with the old root.
+        if let Some(because) = self.clean(Some(Vec::new())).await?.unfit {
+            return Ok(failed(because));
+        }
+        let pid = self.pid;
+        let is_routed = matches!(*self.routing.lock().await, Routing::Served(_));
+        let switch = move || {
+            if holds_port(pid, is_routed)? {
+                let because = "a TCP connection still holds a port".to_owned();
+                return Ok(Reset::Unfit { why: ContainerUse::PortHeld, because });
+            }
+            root.lock().switch().map(|()| Reset::Ready)
+        };
+        Ok(blocking(switch).await.unwrap_or_else(|error| failed(error.to_string())))
+    }
 }
 
-/// Fails if a TCP connection still holds a port that the container's next step might want to listen on. A closed
+/// Whether a TCP connection still holds a port that the container's next step might want to listen on. A closed
 /// connection keeps its port in `TIME_WAIT` for up to a minute. Pooled network namespaces disable `TIME_WAIT`, but a
 /// container on a bridge network does not. In a routed namespace, one socket is the worker's listener.
-fn check_ports(pid: i32, is_routed: bool) -> Result<(), Failure> {
+fn holds_port(pid: i32, is_routed: bool) -> io::Result<bool> {
     let mut counters = fs::read_to_string(format!("/proc/{pid}/net/sockstat"))?;
     // Treat a missing `sockstat6` as empty, because a kernel without IPv6 has no such file.
     counters += &fs::read_to_string(format!("/proc/{pid}/net/sockstat6")).unwrap_or_default();
@@ -188,34 +79,5 @@ fn check_ports(pid: i32, is_routed: bool) -> Result<(), Failure> {
     let words: Vec<_> =
         counters.lines().filter(|line| line.starts_with("TCP")).flat_map(|line| line.split(' ')).collect();
     let counts = words.windows(2).filter(|pair| matches!(pair[0], "inuse" | "tw"));
-    if counts.filter_map(|pair| pair[1].parse::<u64>().ok()).sum::<u64>() > u64::from(is_routed) {
-        return Err(Failure::Unfit(ContainerUse::PortHeld, "a TCP connection still holds a port".to_owned()));
-    }
-    Ok(())
-}
-
-impl From<Unfit> for Failure {
-    fn from(Unfit { obstacle, because }: Unfit) -> Self {
-        let why = match obstacle {
-            Obstacle::NoOriginal => ContainerUse::NoOriginal,
-            Obstacle::HardLink => ContainerUse::HardLink,
-            Obstacle::Irreversible => ContainerUse::Irreversible,
-            Obstacle::TooMuch => ContainerUse::TooMuch,
-            Obstacle::Worn => ContainerUse::Worn,
-            Obstacle::Unreadable => ContainerUse::ResetFailed,
-        };
-        Self::Unfit(why, because)
-    }
-}
-
-impl From<io::Error> for Failure {
-    fn from(error: io::Error) -> Self {
-        Unfit::from(error).into()
-    }
-}
-
-impl From<EngineError> for Failure {
-    fn from(error: EngineError) -> Self {
-        Self::Engine(error)
-    }
+    Ok(counts.filter_map(|pair| pair[1].parse::<u64>().ok()).sum::<u64>() > u64::from(is_routed))
 }

@@ -108,7 +108,6 @@ impl Supervisors {
         match blocking(move || (sockets.apply(&change), sockets, change)).await {
             (Err(error), sockets, change) if error.kind() == io::ErrorKind::PermissionDenied => {
                 let begun = self.begun().map_err(io::Error::other)?;
-                self.router.want();
                 let router = Box::pin(self.router.claim(&self.api, begun, Role::Router, claim_router)).await?;
                 blocking(move || sockets.apply_by(router, &change).map(|()| sockets)).await
             }

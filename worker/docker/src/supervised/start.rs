@@ -1,5 +1,5 @@
-//! Helpers for starting a container with one of Longshore's own programs: the supervisor, or the viewer that reads the
-//! Engine's layers.
+//! Helpers for starting a container with one of Longshore's own programs: the supervisor, or that of the helper
+//! containers.
 
 use std::sync::Arc;
 

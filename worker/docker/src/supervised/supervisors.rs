@@ -11,8 +11,8 @@ use longshore_engine::{ContainerName, EngineError, ExecMode, WorkerSetup};
 use longshore_protocol::job::Resources;
 use longshore_protocol::process::{blocking, watch};
 use longshore_supervisor::network::Listeners;
-use longshore_supervisor::overlay::viewer::Viewed;
-use longshore_supervisor::overlay::{Baseline, Overlay};
+
+use longshore_supervisor::overlay::{Overlay, Root};
 use longshore_supervisor::wire::Contents;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, OnceCell};
@@ -22,6 +22,7 @@ use super::files::Files;
 use super::helper::Helper;
 use super::link::{Link, Request};
 use super::opener::Opener;
+use super::roots::Roots;
 use super::start::Begun;
 use crate::api::{Api, ProxyEnvironment};
 use crate::containers::{Ipv6, has_cache_at};
@@ -36,6 +37,7 @@ pub(crate) struct Supervisors {
     pub(super) ipv6: Arc<Ipv6>,
     pub(super) viewer: Helper,
     pub(super) router: Helper,
+    pub(super) roots: Roots,
     /// Whether routing a network namespace has ever worked in this process.
     pub(super) has_routed: AtomicBool,
     /// Wakes all waiters whenever the Engine has created a container, before that starts.
@@ -68,8 +70,8 @@ pub(super) struct Supervised {
     /// The result of the supervisor's last scan of the container's files, which is used to check a commit. It is
     /// cleared when another command starts.
     pub(super) contents: Option<Contents>,
-    /// The recorded state of the container's files, which a reset restores for the next step.
-    pub(super) baseline: Option<Arc<Mutex<Notes>>>,
+    /// Set if this process has given the container a root of its own, and can give it the next.
+    pub(super) root: Option<Arc<Mutex<Root>>>,
     /// Held while files are extracted, because all extractions from a container use the same socket.
     pub(super) extracting: Arc<tokio::sync::Mutex<()>>,
     /// Set when the worker first needs a socket in the container's network namespace.
@@ -85,13 +87,6 @@ pub(super) enum Routing {
     /// The namespace may have some or all of the rules, but this process has no sockets in it.
     Unserved,
     Served(Listeners),
-}
-
-/// A container's baseline: the record of the files that a reset restores. Either the worker or its viewer container
-/// keeps the record.
-pub(super) enum Notes {
-    Own(Baseline),
-    Viewed(Viewed),
 }
 
 /// The defaults that an image's configuration sets for commands, such as their user and environment.
@@ -144,6 +139,7 @@ impl Supervisors {
             ipv6,
             viewer: Helper::default(),
             router: Helper::default(),
+            roots: Roots::default(),
             has_routed: AtomicBool::new(false),
             created: Notify::new(),
             begun: OnceLock::new(),
@@ -289,9 +285,10 @@ impl Supervisors {
     /// Removes the helper containers. Called when the worker stops.
     pub(crate) async fn end_helpers(&self) {
         if let Ok(begun) = self.begun() {
-            for helper in [&self.viewer, &self.router] {
+            for helper in [&self.viewer, &self.router, &self.roots.mounter] {
                 helper.end(&self.api, begun).await;
             }
+            self.remove_unused_roots().await;
         }
     }
 

@@ -134,12 +134,20 @@ impl<E: Engine> Bench<E> {
             tenant: "test".to_owned(),
             shape: Shape::default(),
             hosts: Vec::new(),
+            for_resets: false,
         }
     }
 
     /// A container of another image.
     pub fn spec_on(&self, image: &str, script: &str) -> ContainerSpec {
         ContainerSpec { image: image.to_owned(), ..self.spec(script) }
+    }
+
+    /// Creates a container that can be reset.
+    pub async fn resettable(&self, spec: ContainerSpec) -> ContainerName {
+        let spec = ContainerSpec { for_resets: true, ..spec };
+        assert_eq!(self.create(&spec).await.resettable, Ok(()), "`longshore doctor` says why");
+        spec.name
     }
 
     /// An image with these files and declared VOLUMEs.

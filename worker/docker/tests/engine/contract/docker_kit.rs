@@ -7,7 +7,6 @@ use bollard::Docker;
 use bollard::query_parameters::{BuildImageOptionsBuilder, ListContainersOptionsBuilder};
 use bytes::Bytes;
 use futures_util::{TryStreamExt, future};
-use longshore_engine::prelude::*;
 use longshore_test_kit::lock::lock;
 use longshore_test_kit::services;
 use longshore_worker_docker::DockerEngine;
@@ -50,12 +49,10 @@ pub async fn supervised() -> Bench<DockerEngine> {
     Bench::new(kit(false)).await
 }
 
-/// A fixture that reads layers through a helper container. A worker that is not root does this once a sibling step has
-/// been unable to reuse a container.
+/// A fixture that exchanges layers through a helper container, as a worker does that is not root.
 pub async fn with_viewer() -> Bench<DockerEngine> {
     let mut bench = supervised().await;
     bench.duty.uses_viewer = true;
-    bench.engine.expect_resets();
     bench
 }
 

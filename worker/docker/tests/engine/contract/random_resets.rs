@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use bollard::query_parameters::CreateImageOptionsBuilder;
 use futures_util::{TryStreamExt as _, future};
 use longshore_engine::prelude::*;
-use longshore_engine::{ContainerName, Reset};
+use longshore_engine::{ContainerName, ContainerSpec, Reset};
 use longshore_protocol::SnapshotId;
 use longshore_test_kit::rng::Rng;
 use longshore_worker_docker::DockerEngine;
@@ -22,9 +22,9 @@ use rustix::fs::XattrFlags;
 use tar::EntryType;
 
 use crate::contract::bench::Bench;
-use crate::contract::docker_kit::{behind, supervised, with_viewer};
+use crate::contract::docker_kit::{behind, supervised};
 
-/// How many rows are tried in each way.
+/// How many rows are tried.
 const ROWS: usize = 40;
 
 /// The layer over the image: it hides a file and a directory, replaces one, and merges into another.
@@ -85,70 +85,19 @@ type Tree = BTreeMap<PathBuf, (String, (i64, i64))>;
 #[tokio::test]
 #[ignore = "long: many random changes on a real Engine"]
 async fn the_next_row_sees_the_files_of_a_new_container() {
-    random_rows(supervised().await).await;
-}
-
-#[tokio::test]
-#[ignore = "long: many random changes on a real Engine"]
-async fn the_next_row_sees_the_files_of_a_new_container_with_a_viewer() {
-    random_rows(with_viewer().await).await;
-}
-
-async fn random_rows(bench: Bench<DockerEngine>) {
+    let bench = supervised().await;
     let (seed, rows) = (Rng::seed(), ROWS * Rng::scale());
     let mut random = Rng::new(seed);
     let snapshot = parent(&bench).await;
-    let of_new = without_own_times(Row::new(&bench, &snapshot).await.first);
-    let mut row = Row::new(&bench, &snapshot).await;
-    let mut unfit = BTreeMap::new();
+    let of_new = without_own_times(Row::new(&bench, &snapshot, false).await.first);
+    let row = Row::new(&bench, &snapshot, true).await;
     for n in 0..rows {
         let done = row.change(&bench, &mut random).await;
-        match bench.engine.reset(&row.container).await.unwrap() {
-            Reset::Ready { .. } => {
-                let now = tree(&row.root);
-                let when = format!("SEED={seed}, row {n}:\n{done}");
-                assert_same(&now, &row.first, &when);
-                assert_same(&without_own_times(now), &of_new, &when);
-            }
-            Reset::Unfit { why, because } => {
-                println!("row {n}: {because}");
-                *unfit.entry(why).or_insert(0) += 1;
-                bench.engine.destroy(&row.container).await.unwrap();
-                row = Row::new(&bench, &snapshot).await;
-            }
-        }
-    }
-    let reused = rows - unfit.values().sum::<usize>();
-    println!("{reused} of {rows} rows left their container to the next; the others: {unfit:?}");
-    assert!(2 * reused >= rows);
-    bench.clean().await;
-}
-
-#[tokio::test]
-#[ignore = "long: many random changes on a real Engine"]
-async fn a_reset_says_whether_a_commit_would_lose_something_of_the_image() {
-    let bench = supervised().await;
-    let snapshot = parent(&bench).await;
-    let files = |tree: Tree| -> Tree {
-        without_own_times(tree).into_iter().filter(|(_, (what, _))| !what.starts_with("directory")).collect()
-    };
-    for (change, is_exact) in
-        [("rm -r d/sub; echo x > plain; rm capable", true), ("rm fine", false), ("rm marked", false)]
-    {
-        let row = Row::new(&bench, &snapshot).await;
-        assert_eq!(bench.run_in(&row.container, &format!("cd /w; {change}")).await.code(), 0);
-        for _ in 0..2 {
-            assert_eq!(
-                bench.engine.reset(&row.container).await.unwrap(),
-                Reset::Ready { commits_exactly: is_exact, recreated_directory: change.contains("rm -r") }
-            );
-        }
-        let committed = bench.snapshot();
-        bench.engine.commit(&row.container, &committed).await.unwrap();
-        let restored = files(Row::new(&bench, &committed).await.first);
-        if is_exact {
-            assert_same(&restored, &files(row.first), change);
-        }
+        let when = format!("SEED={seed}, row {n}:\n{done}");
+        assert_eq!(bench.engine.reset(&row.container).await.unwrap(), Reset::Ready, "{when}");
+        let now = tree(&row.root);
+        assert_same(&now, &row.first, &when);
+        assert_same(&without_own_times(now), &of_new, &when);
     }
     bench.clean().await;
 }
@@ -163,10 +112,9 @@ struct Row {
 }
 
 impl Row {
-    async fn new(bench: &Bench<DockerEngine>, snapshot: &SnapshotId) -> Self {
-        let spec = bench.spec_on(snapshot.as_str(), "true");
+    async fn new(bench: &Bench<DockerEngine>, snapshot: &SnapshotId, for_resets: bool) -> Self {
+        let spec = ContainerSpec { for_resets, ..bench.spec_on(snapshot.as_str(), "true") };
         bench.create(&spec).await;
-        assert!(bench.engine.set_baseline(&spec.name).await.unwrap().is_ok());
         let inspected = behind().await.inspect_container(spec.name.as_str(), None).await.unwrap();
         let root = PathBuf::from(format!("/proc/{}/root/", inspected.state.unwrap().pid.unwrap()));
         Self { container: spec.name, first: tree(&root), root }

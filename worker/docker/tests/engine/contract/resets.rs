@@ -1,34 +1,35 @@
-//! Tests that a reset either restores a container's original files, or reports that it cannot.
+//! Tests that a container which is reset between steps cannot be told from a new one. Plain Docker is the oracle.
 
 use std::io::Cursor;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use bollard::Docker;
+use bollard::query_parameters::{RemoveVolumeOptions, RestartContainerOptions};
 use longshore_engine::prelude::*;
-use longshore_engine::{ContainerName, Engine, Reset};
+use longshore_engine::{ContainerSpec, Engine, Reset, SnapshotForm};
 use longshore_protocol::job::Network;
+use longshore_protocol::output::Offsets;
 use longshore_protocol::reuse::ContainerUse;
 use longshore_test_kit::wait::poll;
+use longshore_worker_docker::DockerEngine;
 
-use crate::contract::bench::{Bench, IMAGE, read, tar_of};
-use crate::contract::docker_kit::{behind, supervised, with_viewer};
+use crate::contract::bench::{Bench, IMAGE, create, read, tar_of};
+use crate::contract::docker_kit::{behind, supervised};
+use crate::contract::host_caches::cached;
 use crate::contract::snapshots::{SHOW_OWN_PATHS, WRITE_OWN_PATHS};
 
-const PARENT: &str = "mkdir -p /p/sub /p/empty; echo parent > /p/sub/f";
-
-const READY: Reset = Reset::Ready { commits_exactly: true, recreated_directory: false };
+const PARENT: &str = "mkdir -p /p/sub /p/empty; echo parent > /p/sub/f; ln /p/sub/f /p/link; touch /p/alone";
 
 /// Runs a test function on the fake and on Docker.
 macro_rules! on_both {
     ($($rule:ident),*) => {
         $(mod $rule {
             #[tokio::test]
-            #[ignore = "long: stays in the tier of its twin on Docker"]
             async fn on_the_fake() {
                 super::$rule(super::Bench::new(crate::contract::fake::kit(false)).await).await;
             }
             #[tokio::test]
-            #[ignore = "long: an edge case of a real Engine"]
             async fn on_docker() {
                 super::$rule(super::Bench::new(crate::contract::docker_kit::kit(false)).await).await;
             }
@@ -36,163 +37,190 @@ macro_rules! on_both {
     };
 }
 
-on_both!(added_files_are_removed, changes_are_undone_if_the_image_has_the_originals, a_reset_needs_a_baseline);
+on_both!(a_reset_undoes_everything, a_container_is_either_reset_or_sealed);
 
-async fn added_files_are_removed<E: Engine>(bench: Bench<E>) {
+async fn a_reset_undoes_everything<E: Engine>(bench: Bench<E>) {
     let image = bench.image(&[("/data/of-the-image", "image\n")], &["/volume", "/var/cache"]).await;
-    let look = format!("{SHOW_OWN_PATHS} || true; cat /p/sub/f /p/sub/new /in/a /made/here/f 2> /dev/null || true");
-    for container in forked(&bench, &image, PARENT).await {
-        let before = bench.run_in(&container, &look).await.text();
-        assert!(before.ends_with("parent\n"), "{before}");
-        for _ in 0..2 {
-            assert_eq!(bench.engine.reset(&container).await.unwrap(), READY);
-            bench.engine.ping(&container).await.unwrap();
-            bench.engine.inject(&container, None, "/in", Cursor::new(tar_of(&[("a", "source\n")]))).await.unwrap();
-            let mut command = bench.command(&format!("echo new > f; echo new > /p/sub/new; {WRITE_OWN_PATHS}"));
-            command.workdir = Some("/made/here".to_owned());
-            assert_eq!(read(bench.engine.start(&container, &command).await.unwrap()).await.code(), 0);
-            assert_eq!(bench.engine.reset(&container).await.unwrap(), READY);
-            assert_eq!(bench.run_in(&container, &look).await.text(), before);
-        }
+    let look = format!("{SHOW_OWN_PATHS} || true; cat /data/of-the-image /new /in/a /made/here/f 2> /dev/null || true");
+    let container = bench.resettable(bench.spec_on(&image, "true")).await;
+    let before = bench.run_in(&container, &look).await.text();
+    assert!(before.ends_with("image\n"), "{before}");
+    for change in ["echo changed > /data/of-the-image", "rm -rf /data"] {
+        assert_eq!(bench.engine.reset(&container).await.unwrap(), Reset::Ready);
+        bench.engine.ping(&container).await.unwrap();
+        bench.engine.inject(&container, None, "/in", Cursor::new(tar_of(&[("a", "source\n")]))).await.unwrap();
+        let mut command = bench.command(&format!("echo new > f; echo new > /new; {WRITE_OWN_PATHS}; {change}"));
+        command.workdir = Some("/made/here".to_owned());
+        assert_eq!(read(bench.engine.start(&container, &command).await.unwrap()).await.code(), 0);
+        assert_eq!(bench.engine.reset(&container).await.unwrap(), Reset::Ready);
+        assert_eq!(bench.run_in(&container, &look).await.text(), before);
     }
     bench.clean().await;
 }
 
-async fn changes_are_undone_if_the_image_has_the_originals<E: Engine>(bench: Bench<E>) {
-    let changes = ["echo PARENT > /p/sub/f", "rm -f /p/sub/f", "rm -rf /p/empty", "rm -rf /p/sub; mkdir -p /p/sub"];
-    only_a_container_from_the_snapshot_is_reset(bench, &changes, "cat /p/sub/f; [ -e /p/empty ]").await;
-}
-
-async fn a_reset_needs_a_baseline<E: Engine>(bench: Bench<E>) {
-    let spec = bench.spec("true");
-    bench.run(&spec).await;
-    assert!(matches!(bench.engine.reset(&spec.name).await.unwrap(), Reset::Unfit { .. }));
-    bench.engine.destroy(&spec.name).await.unwrap();
-    assert!(bench.engine.ping(&spec.name).await.is_err());
+async fn a_container_is_either_reset_or_sealed<E: Engine>(bench: Bench<E>) {
+    let plain = bench.spec("true");
+    assert!(bench.create(&plain).await.resettable.is_err());
+    assert!(matches!(bench.engine.reset(&plain.name).await.unwrap(), Reset::Unfit { .. }));
+    let container = bench.resettable(bench.spec("true")).await;
+    let sealed = bench.engine.seal(&container, &bench.snapshot(), SnapshotForm::Fastest, &bench.duty.dir).await;
+    assert!(sealed.unwrap_err().to_string().contains("created for resets"));
+    bench.engine.destroy(&container).await.unwrap();
+    assert!(bench.engine.ping(&container).await.is_err());
     bench.clean().await;
 }
 
-#[tokio::test]
-#[ignore = "long: an edge case of a real Engine"]
-async fn on_docker_changes_that_keep_size_and_time_are_found() {
-    let changes = [
-        "touch -r /p/sub/f /time; echo PARENT > /p/sub/f; touch -r /time /p/sub/f",
-        "chmod 600 /p/sub/f",
-        "ln /p/sub/f /link",
-        "mv /p/sub /moved; ln -s /moved /p/sub",
-    ];
-    let look = "cat /p/sub/f; stat -c '%n %F %a %Y' $(find /p | sort); stat -c %h /p/sub/f; ls /";
-    only_a_container_from_the_snapshot_is_reset(supervised().await, &changes, look).await;
-}
+/// Prints how a command is confined and what its file system does. The last four lines change files.
+const CONFINEMENT: &str = r#"
+    grep -E '^(Cap|Seccomp|NoNewPrivs)' /proc/self/status; cat /proc/self/attr/current 2> /dev/null || true
+    cat /proc/self/limits; sed -E 's/[0-9a-f]{64}/ID/' /proc/self/cgroup
+    awk '{ sub(/.* - /, $5 " " $6 " "); print $1, $2, $3 }' /proc/self/mountinfo | sort
+    stat -c '%n %i %h %a %u %y' /p /p/sub/f /bin/sh; stat -c '%a %u %g' /
+    echo more | tee -a /p/sub/f /p/alone; stat -c %h /p/sub/f /p/link; stat -c %i /p/alone; cat /p/link
+    touch /new; stat -c %d / /new /p/link /bin/sh | uniq | wc -l
+    before=$(stat -c %i /p/empty); mv /p/empty /p/moved; [ "$before" = "$(stat -c %i /p/moved)" ] || echo copied
+    mv /a /moved; ls /moved"#;
 
 #[tokio::test]
-#[ignore = "long: an edge case of a real Engine"]
-async fn on_docker_a_directory_gets_its_mode_and_owner_back_in_any_container() {
-    const LOOK: &str = "stat -c '%n %y %a %u' / /p/sub /tmp";
+async fn on_docker_a_command_is_confined_and_sees_its_files_as_in_a_new_container() {
     let bench = supervised().await;
-    for container in forked(&bench, IMAGE, PARENT).await {
-        let before = bench.run_in(&container, &format!("{LOOK}; chmod 700 /p/sub /tmp; chown 7 /")).await;
-        assert_eq!((before.code(), bench.engine.reset(&container).await.unwrap()), (0, READY));
-        assert_eq!(bench.run_in(&container, LOOK).await.text(), before.text());
-    }
-    bench.clean().await;
-}
-
-#[tokio::test]
-#[ignore = "long: an edge case of a real Engine"]
-async fn on_docker_what_cannot_be_exact_or_is_dearer_than_a_container_is_refused() {
-    let bench = supervised().await;
-    let parent = "echo x > /one; ln /one /other; truncate -s 33M /large; mkdir /many; cd /many; seq 1000 | xargs touch";
-    let snapshot = bench.committed(parent).await;
-    for (change, expected) in [
-        ("echo y > /one", ContainerUse::HardLink),
-        ("rm /large", ContainerUse::TooMuch),
-        ("rm -r /many", ContainerUse::TooMuch),
-        ("mkdir /more; cd /more; seq 10001 | xargs touch", ContainerUse::TooMuch),
-    ] {
-        let container = from_snapshot(&bench, snapshot.as_str()).await;
-        assert_eq!(bench.run_in(&container, change).await.code(), 0);
-        let reset = bench.engine.reset(&container).await.unwrap();
-        assert!(matches!(reset, Reset::Unfit { why, .. } if why == expected), "{change}: {reset:?}");
-    }
-    bench.clean().await;
-}
-
-/// Removing the moved directory would empty the cache.
-#[tokio::test]
-#[ignore = "long: an edge case of a real Engine"]
-async fn on_docker_a_directory_that_was_moved_with_a_mount_is_not_removed() {
-    let bench = supervised().await;
-    let mut spec = bench.spec("touch /a/b/kept; mv /a /moved; mkdir -p /a/b");
-    spec.shape.tmpfs.insert("/a/b".to_owned(), 1 << 20);
-    bench.create(&spec).await;
-    assert!(bench.engine.set_baseline(&spec.name).await.unwrap().is_ok());
-    assert_eq!(read(bench.start(&spec).await).await.code(), 0);
-    let reset = bench.engine.reset(&spec.name).await.unwrap();
-    assert!(matches!(reset, Reset::Unfit { why: ContainerUse::NoOriginal, .. }), "{reset:?}");
-    bench.clean().await;
-}
-
-#[tokio::test]
-#[ignore = "long: an edge case of a real Engine"]
-async fn on_docker_a_container_is_given_up_when_earlier_rows_make_each_reset_slow() {
-    let bench = supervised().await;
-    let snapshot = bench.committed("mkdir /many; cd /many; seq 900 | xargs touch").await;
-    let container = from_snapshot(&bench, snapshot.as_str()).await;
-    assert_eq!(bench.run_in(&container, "rm /many/*").await.code(), 0);
-    // Each of these resets compares 900 copied files without finding a change.
-    let mut resets = 0;
-    let reset = loop {
-        match bench.engine.reset(&container).await.unwrap() {
-            READY if resets < 1_000 => resets += 1,
-            reset => break reset,
-        }
+    let snapshot = bench.committed(PARENT).await;
+    let spec = || {
+        let mut spec = ContainerSpec { image: snapshot.to_string(), ..cached(&bench, "/cache", false, CONFINEMENT) };
+        spec.shape.tmpfs.insert("/a/b".to_owned(), 1 << 20);
+        spec
     };
-    assert!(resets >= 40 && matches!(reset, Reset::Unfit { why: ContainerUse::Worn, .. }), "{resets}: {reset:?}");
+    let of_new = bench.run(&spec()).await;
+    assert_eq!(of_new.code(), 0, "{of_new:?}");
+    assert!(of_new.text().contains("/proc/sys ro"), "{of_new:?}");
+    let container = bench.resettable(spec()).await;
+    for _ in 0..3 {
+        assert_eq!(bench.run_in(&container, CONFINEMENT).await.text(), of_new.text());
+        assert_eq!(bench.engine.reset(&container).await.unwrap(), Reset::Ready);
+    }
+    bench.clean().await;
+}
+
+#[tokio::test]
+async fn on_docker_a_commit_has_the_files_that_a_step_has_failed_with() {
+    const CHANGE: &str = "rm /p/link; rm -r /p/sub; mkdir /p/sub; echo new > /p/sub/new; chown 7 /p/empty";
+    const LOOK: &str = "stat -c '%n %F %u' $(find /p | sort); cat /p/sub/new";
+    let bench = supervised().await;
+    let container = bench.resettable(bench.spec_on(bench.committed(PARENT).await.as_str(), "true")).await;
+    assert_eq!(bench.run_in(&container, "touch /p/of-a-sibling").await.code(), 0);
+    assert_eq!(bench.engine.reset(&container).await.unwrap(), Reset::Ready);
+    let left = bench.run_in(&container, &format!("{CHANGE}; {LOOK}")).await.text();
+    bench.engine.retire(&container).await.unwrap();
+    let copy = bench.snapshot();
+    bench.engine.commit(&container, &copy).await.unwrap();
+    assert!(left.ends_with("new\n"), "{left}");
+    assert_eq!(bench.run(&bench.spec_on(copy.as_str(), LOOK)).await.text(), left);
     bench.clean().await;
 }
 
 #[tokio::test]
 #[ignore = "long: an edge case of a real Engine"]
-async fn on_docker_a_viewer_starts_when_it_is_wanted_and_again_when_it_has_ended() {
-    let mut bench = supervised().await;
-    bench.duty.uses_viewer = true;
-    bench.duty.exchanges = false; // so the viewer must not be able to write
-    let docker = behind().await;
-    let viewer = format!("longshore.{}.view", bench.duty.worker);
-    let spec = bench.spec("true");
-    bench.create(&spec).await;
-    assert_eq!(bench.engine.set_baseline(&spec.name).await.unwrap(), Err(ContainerUse::NoLayers));
-    assert!(docker.inspect_container(&viewer, None).await.is_err());
+async fn on_docker_a_reset_deletes_any_files_and_follows_no_link() {
+    let bench = supervised().await;
+    let container = bench.resettable(bench.spec("true")).await;
+    let neighbour = bench.resettable(bench.spec("true")).await;
+    assert_eq!(bench.run_in(&neighbour, "echo kept > /f").await.code(), 0);
+    for script in [
+        "mkdir /many; cd /many; seq 20000 | xargs touch; chmod 0 . /",
+        "ln -s /roots /up; ln -s ../../.. /out",
+        // Far deeper than a path can be long.
+        "deep=$(seq 1000 | sed 's,.*,d/,' | tr -d '\n'); mkdir /top
+         for n in $(seq 20); do mkdir -p /next/$deep; mv /top /next/$deep; mv /next /top; done",
+    ] {
+        assert_eq!(bench.run_in(&container, script).await.code(), 0, "{script}");
+        assert_eq!(bench.engine.reset(&container).await.unwrap(), Reset::Ready, "{script}");
+    }
+    bench.engine.clean(&neighbour).await.unwrap();
+    assert_eq!(bench.run_in(&neighbour, "cat /f").await.text(), "kept\n");
+    bench.engine.destroy(&container).await.unwrap();
+    assert_eq!(in_volume(&bench).await, [neighbour.as_str()]);
+    bench.clean().await;
+}
 
-    bench.engine.expect_resets();
-    assert!(bench.engine.set_baseline(&spec.name).await.unwrap().is_ok());
-    let inspected = docker.inspect_container(&viewer, None).await.unwrap();
+#[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
+async fn on_docker_the_mounter_is_confined_and_starts_again_when_it_has_ended() {
+    let bench = supervised().await;
+    let docker = behind().await;
+    let container = bench.resettable(bench.spec("true")).await;
+    let inspected = docker.inspect_container(&mounter(&bench), None).await.unwrap();
     let host = inspected.host_config.unwrap();
     assert_eq!((host.network_mode.as_deref(), host.readonly_rootfs), (Some("none"), Some(true)));
-    assert_eq!(inspected.mounts.unwrap().iter().map(|mount| mount.rw).collect::<Vec<_>>(), [Some(false); 2]);
+    let writable = inspected.mounts.unwrap().into_iter().filter(|mount| mount.rw == Some(true));
+    assert_eq!(writable.map(|mount| mount.name).collect::<Vec<_>>(), [Some(volume(&bench))]);
+    let status = std::fs::read_to_string(format!("/proc/{}/status", inspected.state.unwrap().pid.unwrap())).unwrap();
+    assert!(status.contains("Seccomp:\t2"), "{status}");
 
-    docker.kill_container(&viewer, None).await.unwrap();
-    until_removed(&docker, &viewer).await;
-    assert!(matches!(bench.engine.reset(&spec.name).await.unwrap(), Reset::Unfit { .. }));
-    assert_eq!(bench.engine.reset(&from_snapshot(&bench, IMAGE).await).await.unwrap(), READY);
+    docker.kill_container(&mounter(&bench), None).await.unwrap();
+    until_removed(&docker, &mounter(&bench)).await;
+    assert_eq!(bench.run_in(&container, "echo works > /f; cat /f").await.text(), "works\n");
+    assert!(matches!(bench.engine.reset(&container).await.unwrap(), Reset::Unfit { .. }));
+    let next = bench.resettable(bench.spec("true")).await;
+    assert_eq!(bench.engine.reset(&next).await.unwrap(), Reset::Ready);
     bench.clean().await;
 }
 
 #[tokio::test]
 #[ignore = "long: an edge case of a real Engine"]
-async fn on_docker_a_viewer_goes_with_a_worker_that_is_killed() {
-    let bench = with_viewer().await;
+async fn on_docker_a_step_keeps_its_files_when_its_worker_is_killed_and_volumes_are_pruned() {
+    let bench = supervised().await;
     let docker = behind().await;
-    let viewer = format!("longshore.{}.view", bench.duty.worker);
-    let spec = bench.spec("true");
-    let has_baseline = bench.before_its_death(async move |engine| {
-        engine.expect_resets();
-        crate::contract::bench::create(&engine, &spec).await;
-        engine.set_baseline(&spec.name).await.unwrap().is_ok()
-    });
-    assert!(has_baseline.await);
-    until_removed(&docker, &viewer).await;
+    let spec = ContainerSpec { for_resets: true, ..bench.spec("true") };
+    let container = spec.name.clone();
+    bench
+        .before_its_death(async move |engine| {
+            create(&engine, &spec).await.resettable.unwrap();
+            engine.inject(&spec.name, None, "/", Cursor::new(tar_of(&[("f", "kept\n")]))).await.unwrap();
+        })
+        .await;
+    until_removed(&docker, &mounter(&bench)).await;
+    assert!(docker.remove_volume(&volume(&bench), None::<RemoveVolumeOptions>).await.is_err());
+
+    bench.adopt(&container, Offsets::default()).await.unwrap();
+    let copy = bench.snapshot();
+    bench.engine.commit(&container, &copy).await.unwrap();
+    assert_eq!(bench.run(&bench.spec_on(copy.as_str(), "cat /f")).await.text(), "kept\n");
+    bench.engine.destroy(&bench.resettable(bench.spec("true")).await).await.unwrap();
+    assert_eq!(bench.run_in(&container, "cat /f").await.text(), "kept\n");
+    bench.engine.destroy(&container).await.unwrap();
+    assert_eq!(in_volume(&bench).await, [""; 0]);
+    let volume = volume(&bench);
+    bench.clean().await;
+    assert!(docker.inspect_volume(&volume).await.is_err());
+}
+
+/// The Engine mounts the volume again, with the files of all of the worker's steps.
+#[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
+async fn on_docker_no_command_starts_in_a_container_that_somebody_has_restarted() {
+    let bench = supervised().await;
+    let spec = ContainerSpec { for_resets: true, ..bench.spec("true") };
+    let container = spec.name.clone();
+    bench.before_its_death(async move |engine| create(&engine, &spec).await.resettable.unwrap()).await;
+    let at_once = RestartContainerOptions { t: Some(0), ..Default::default() };
+    behind().await.restart_container(container.as_str(), Some(at_once)).await.unwrap();
+    bench.adopt(&container, Offsets::default()).await.unwrap();
+    let refused = bench.engine.start(&container, &bench.command("true")).await.unwrap_err();
+    assert!(refused.to_string().contains("has not got its root"), "{refused}");
+    bench.clean().await;
+}
+
+#[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
+async fn on_docker_a_step_gets_an_ordinary_container_if_the_mounter_does_not_start() {
+    let bench = supervised().await;
+    bench.begun().await.exec_mode().await.unwrap();
+    std::fs::write(bench.duty.dir.join("c/mount"), "in the way of the mounter's directory").unwrap();
+    for _ in 0..2 {
+        let spec = ContainerSpec { for_resets: true, ..bench.spec_on(IMAGE, "echo works") };
+        assert_eq!(bench.create(&spec).await.resettable, Err(ContainerUse::NoLayers));
+        assert_eq!(read(bench.start(&spec).await).await.text(), "works\n");
+    }
     bench.clean().await;
 }
 
@@ -200,76 +228,30 @@ async fn on_docker_a_viewer_goes_with_a_worker_that_is_killed() {
 #[ignore = "long: an edge case of a real Engine"]
 async fn on_docker_a_port_that_is_still_held_prevents_a_reset() {
     let bench = supervised().await;
-    let mut spec = bench.spec("httpd -p 127.0.0.1:8080 -h /etc; wget -q -O /dev/null http://127.0.0.1:8080/passwd");
-    spec.network = Network::Bridge;
-    bench.create(&spec).await;
-    assert!(bench.engine.set_baseline(&spec.name).await.unwrap().is_ok());
-    assert_eq!(bench.engine.reset(&spec.name).await.unwrap(), READY);
-    assert_eq!(read(bench.start(&spec).await).await.code(), 0);
-    let reset = bench.engine.reset(&spec.name).await.unwrap();
+    let container = bench.resettable(ContainerSpec { network: Network::Bridge, ..bench.spec("true") }).await;
+    assert_eq!(bench.engine.reset(&container).await.unwrap(), Reset::Ready);
+    let script = "httpd -p 127.0.0.1:8080 -h /etc; wget -q -O /dev/null http://127.0.0.1:8080/passwd";
+    assert_eq!(bench.run_in(&container, script).await.code(), 0);
+    let reset = bench.engine.reset(&container).await.unwrap();
     assert!(matches!(reset, Reset::Unfit { why: ContainerUse::PortHeld, .. }), "{reset:?}");
     bench.clean().await;
 }
 
-/// The image's lower layer still has the files that the parent hid.
-#[tokio::test]
-#[ignore = "long: an edge case of a real Engine"]
-async fn on_docker_directories_get_their_times_back_and_hidden_files_stay_hidden() {
-    const LOOK: &str = "stat -c '%n %y %a %u' / /tmp $(find /p | sort)";
-    let bench = supervised().await;
-    let grandparent = bench.committed(PARENT).await;
-    for container in forked(&bench, grandparent.as_str(), "rm -r /p/sub; mkdir /p/sub; chown 7 /p/sub").await {
-        let script =
-            format!("{LOOK}; touch /p/sub/f /new /tmp/gone; rm /tmp/gone; touch -d @1 /p; ln -s /p /p/empty/l");
-        let before = bench.run_in(&container, &script).await;
-        assert_eq!((before.code(), bench.engine.reset(&container).await.unwrap()), (0, READY));
-        assert_eq!(bench.run_in(&container, LOOK).await.text(), before.text());
-    }
-    bench.clean().await;
+fn mounter(bench: &Bench<DockerEngine>) -> String {
+    format!("longshore.{}.mount", bench.duty.worker)
 }
 
-/// The parent's own container has the only copy of its files.
-async fn only_a_container_from_the_snapshot_is_reset<E: Engine>(bench: Bench<E>, changes: &[&str], look: &str) {
-    for change in changes {
-        let [own, restored] = forked(&bench, IMAGE, PARENT).await;
-        assert_eq!(bench.run_in(&own, change).await.code(), 0, "{change}");
-        let reset = bench.engine.reset(&own).await.unwrap();
-        assert!(matches!(reset, Reset::Unfit { why: ContainerUse::NoOriginal, .. }), "{change}: {reset:?}");
-        // From the second round on, the command changes files that the reset has written.
-        let mut seen = Vec::new();
-        for _ in 0..3 {
-            let ran = bench.run_in(&restored, &format!("{look}; {change}")).await;
-            assert_eq!(ran.code(), 0, "{change}: {ran:?}");
-            let reset = bench.engine.reset(&restored).await.unwrap();
-            assert!(matches!(reset, Reset::Ready { commits_exactly: true, .. }), "{change}: {reset:?}");
-            seen.push(ran.text());
-        }
-        assert!(seen[0].starts_with("parent\n") && seen.iter().all(|text| *text == seen[0]), "{change}: {seen:?}");
-    }
-    bench.clean().await;
+fn volume(bench: &Bench<DockerEngine>) -> String {
+    format!("longshore-roots-{}", bench.duty.worker)
+}
+
+/// The containers that have files in the worker's volume.
+async fn in_volume(bench: &Bench<DockerEngine>) -> Vec<String> {
+    let directory = PathBuf::from(behind().await.inspect_volume(&volume(bench)).await.unwrap().mountpoint);
+    std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
 }
 
 async fn until_removed(docker: &Docker, container: &str) {
     let is_gone = async || docker.inspect_container(container, None).await.is_err();
     assert!(poll(Duration::from_millis(20), is_gone).await, "{container} stays");
-}
-
-/// Creates a container, and records its files as the baseline for resets.
-async fn from_snapshot<E: Engine>(bench: &Bench<E>, image: &str) -> ContainerName {
-    let spec = bench.spec_on(image, "true");
-    bench.create(&spec).await;
-    assert!(bench.engine.set_baseline(&spec.name).await.unwrap().is_ok());
-    spec.name
-}
-
-/// Runs a parent step. Returns the parent's own container and a container made from its snapshot. Each has a baseline
-/// to be reset to.
-async fn forked<E: Engine>(bench: &Bench<E>, image: &str, script: &str) -> [ContainerName; 2] {
-    let parent = bench.spec_on(image, script);
-    let snapshot = bench.snapshot();
-    assert_eq!(bench.run(&parent).await.code(), 0);
-    bench.engine.clean(&parent.name).await.unwrap();
-    bench.engine.commit(&parent.name, &snapshot).await.unwrap();
-    assert!(bench.engine.set_baseline(&parent.name).await.unwrap().is_ok());
-    [parent.name, from_snapshot(bench, snapshot.as_str()).await]
 }

@@ -158,6 +158,7 @@ fn scratch_container(job: &Job, fence: &Fence, image: String) -> ContainerSpec {
         tenant: job.tenant.clone(),
         shape: Shape::default(),
         hosts: Vec::new(),
+        for_resets: false,
     }
 }
 
