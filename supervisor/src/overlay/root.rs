@@ -3,9 +3,11 @@
 //! container.
 //!
 //! ```text
-//! ROOTS/<container>/l0, l1, …       links to the image's layers, because a mount's options must fit into 4 KiB
-//! ROOTS/<container>/current/upper   what has been written since the last switch
-//! ROOTS/<container>/next/           the same, during a switch
+//! ROOTS/<container>/l0, l1, …      links to the image's layers, because a mount's options must fit into 4 KiB
+//! ROOTS/<container>/upper          what has been written since the last switch
+//! ROOTS/<container>/next, old      the upper directories of the next root and, until it is deleted, of the last one
+//! ROOTS/<container>/work0, work1   the work directories, which the roots use in turn
+//! ROOTS/<container>/mount          where a root is mounted for a moment
 //! ```
 
 use std::ffi::CString;
@@ -56,8 +58,8 @@ impl Root {
         self.0.answer()
     }
 
-    /// Gives the container a root that equals its first one, and deletes what was written to the last one. The
-    /// supervisor must be the container's only process.
+    /// Gives the container a root that equals its first one, and starts to delete what was written to the last
+    /// one. The supervisor must be the container's only process.
     pub fn switch(&mut self) -> io::Result<()> {
         self.0.send(&())?;
         self.0.answer()
@@ -65,18 +67,24 @@ impl Root {
 
     /// The upper directory of a container's root, as the helper sees it. It stays after the container has stopped.
     pub fn upper_of(container: &str) -> PathBuf {
-        Path::new(ROOTS).join(container).join("current/upper")
+        Path::new(ROOTS).join(container).join("upper")
     }
 }
 
-/// Serves one [`Root`].
+/// Serves one [`Root`]. Most of the work is done while a step runs, so that the worker waits only for the switch.
 pub(super) fn serve(mut worker: Connection) -> io::Result<()> {
     let container = match Container::open(&worker.receive()?) {
         Ok(container) => container,
         Err(error) => return worker.reply(Err::<(), _>(error)),
     };
+    let mut work = ["work0", "work1"];
+    let mut next = container.mount_next(work[0]);
     loop {
-        worker.reply(container.switch())?;
+        let busy = lock(&container.directory)?;
+        worker.reply(next.and_then(|root| container.switch_to(root)))?;
+        work.reverse();
+        next = remove(&container.directory, "old").and_then(|()| container.mount_next(work[0]));
+        drop(busy);
         worker.receive::<()>()?;
     }
 }
@@ -85,7 +93,8 @@ struct Container {
     own_namespace: File,
     namespace: File,
     directory: PathBuf,
-    options: CString,
+    /// The overlay's options, without its upper and work directory.
+    options: String,
     /// A dump of the Engine's upper directory, which has little more than mount points. Each root starts with a copy.
     first_files: Vec<u8>,
     /// The owner, mode and time of `/`.
@@ -113,9 +122,12 @@ impl Container {
         let mounts = within(&namespace, &own_namespace, || take_mounts(order, &all))?;
 
         let directory = Path::new(ROOTS).join(container);
-        remove(Path::new(ROOTS), container)?;
+        remove_all_of(container)?;
         // A step can make setuid programs, so no other user of the host may get to its files.
         DirBuilder::new().mode(0o700).create(&directory)?;
+        for name in ["upper", "work0", "work1", "mount"] {
+            fs::create_dir(directory.join(name))?;
+        }
         let mut lower = Vec::new();
         for (index, layer) in overlay.lower.iter().enumerate() {
             let name = format!("l{index}");
@@ -123,38 +135,37 @@ impl Container {
             lower.push(name);
         }
         // Without `volatile`, each switch would sync the whole disk. Nothing relies on these files after a reboot.
-        let own =
-            [format!("lowerdir={}", lower.join(":")), "upperdir=next/upper,workdir=next/work,volatile".to_owned()];
-        let options = CString::new([&own[..], &overlay.features].concat().join(","))?;
+        let own = [format!("lowerdir={}", lower.join(":")), "volatile".to_owned()];
+        let options = [&own[..], &overlay.features].concat().join(",");
         let mut first_files = Vec::new();
         dump(&overlay.upper, &mut first_files)?;
         Ok(Self { own_namespace, namespace, directory, options, first_files, top, mounts })
     }
 
-    fn switch(&self) -> io::Result<()> {
-        chdir(&self.directory)?;
-        let root = self.mount_next()?;
+    fn switch_to(&self, root: OwnedFd) -> io::Result<()> {
         within(&self.namespace, &self.own_namespace, || self.pivot_to(root))?;
-        remove(&self.directory, "current")?;
-        fs::rename(self.directory.join("next"), self.directory.join("current"))
+        fs::rename(self.directory.join("upper"), self.directory.join("old"))?;
+        fs::rename(self.directory.join("next"), self.directory.join("upper"))
     }
 
-    /// Returns a new root that is not attached anywhere.
-    fn mount_next(&self) -> io::Result<OwnedFd> {
-        for directory in ["next", "next/upper", "next/work", "next/root"] {
-            fs::create_dir(directory)?;
-        }
-        restore(Path::new("next/upper"), &self.first_files[..])?;
-        let upper = File::open("next/upper")?;
+    /// Returns a new root that is not attached anywhere. No overlay may be using the directory `work`.
+    fn mount_next(&self, work: &str) -> io::Result<OwnedFd> {
+        chdir(&self.directory)?;
+        // The kernel refuses a work directory that a volatile overlay has left.
+        files::empty(files::open_dir(CWD, work)?).map_err(io::Error::other)?;
+        fs::create_dir("next")?;
+        restore(Path::new("next"), &self.first_files[..])?;
+        let upper = File::open("next")?;
         fchown(&upper, Some(self.top.uid()), Some(self.top.gid()))?;
         upper.set_permissions(self.top.permissions())?;
         upper.set_times(FileTimes::new().set_modified(self.top.modified()?))?;
 
+        let options = CString::new(format!("{},upperdir=next,workdir={work}", self.options))?;
         // `fsconfig` would need no mount point, but before Linux 6.8 it takes at most 256 bytes of layers.
-        mount("overlay", "next/root", "overlay", MountFlags::empty(), self.options.as_c_str())
+        mount("overlay", "mount", "overlay", MountFlags::empty(), options.as_c_str())
             .map_err(failed("mounting a volatile overlay, which needs Linux 5.10"))?;
-        let root = mounts::clone(Path::new("next/root"));
-        unmount("next/root", UnmountFlags::DETACH)?;
+        let root = mounts::clone(Path::new("mount"));
+        unmount("mount", UnmountFlags::DETACH)?;
         root
     }
 
@@ -207,7 +218,21 @@ pub(super) fn list() -> io::Result<Vec<String>> {
     fs::read_dir(ROOTS)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
 }
 
+/// Deletes all that a container has in the volume.
+pub(super) fn remove_all_of(container: &str) -> io::Result<()> {
+    match lock(&Path::new(ROOTS).join(container)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        locked => locked.and_then(|_busy| remove(Path::new(ROOTS), container)),
+    }
+}
+
+/// Waits until no other thread is working in a container's directory.
+fn lock(directory: &Path) -> io::Result<File> {
+    let directory = File::open(directory)?;
+    directory.lock().map(|()| directory)
+}
+
 /// Deletes a tree of any depth, if it exists.
-pub(super) fn remove(directory: &Path, name: &str) -> io::Result<()> {
+fn remove(directory: &Path, name: &str) -> io::Result<()> {
     files::remove(files::open_dir(CWD, directory)?, &CString::new(name)?).map_err(io::Error::other)
 }

@@ -16,7 +16,7 @@ use super::dump::dump;
 use super::exchange::{Exchange, PlaceholderLayer};
 use super::pack::pack;
 use super::record::{self, Located};
-use super::root::{self, ROOTS};
+use super::root;
 use super::survey::{Listing, Survey};
 
 /// The size of the chunks in which a layer is sent. Larger ones would not fit into a socket's buffer.
@@ -163,7 +163,7 @@ pub(super) fn serve(mut worker: Connection) -> io::Result<()> {
         }
         Call::Complete(layer, directory) => worker.reply(layer.complete(&directory)),
         Call::ListRoots => worker.reply(root::list()),
-        Call::RemoveRoots(container) => worker.reply(root::remove(Path::new(ROOTS), &container)),
+        Call::RemoveRoots(container) => worker.reply(root::remove_all_of(&container)),
         Call::Pack(layer, format) => {
             let out = BufWriter::with_capacity(CHUNK_BYTES, ChunkWriter(worker));
             let packed = match format {

@@ -21,7 +21,7 @@ const FOR_ROUTER: u8 = 2;
 /// The timeout for a call to the [`LayerStore`]. A sync may have to write gigabytes to a slow disk.
 const STORE_ANSWER: Duration = Duration::from_mins(10);
 
-/// The timeout for a switch of roots, which includes deleting all that a step has written.
+/// The timeout for a switch of roots, which may have to wait until an earlier step's files are deleted.
 const ROOT_ANSWER: Duration = Duration::from_mins(2);
 
 /// Serves a worker's requests until the worker disconnects.

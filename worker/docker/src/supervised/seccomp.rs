@@ -15,9 +15,9 @@ const PROCESS: &str = "arch_prctl brk capget capset clock_gettime clock_nanoslee
 const SOCKET: &str = "connect recvfrom sendto shutdown socket";
 
 const FILES: &str = "access chdir chmod copy_file_range faccessat faccessat2 fchdir fchmod fchmodat fchown fchownat \
-    fstat fstatfs ftruncate getcwd getdents64 lchown lgetxattr linkat llistxattr lseek lsetxattr lstat mkdir mkdirat \
-    mknodat newfstatat open openat openat2 pread64 pwrite64 read readlink readlinkat rename renameat renameat2 sendfile \
-    splice stat statfs statx symlink symlinkat unlinkat utimensat write writev";
+    flock fstat fstatfs ftruncate getcwd getdents64 lchown lgetxattr linkat llistxattr lseek lsetxattr lstat mkdir \
+    mkdirat mknodat newfstatat open openat openat2 pread64 pwrite64 read readlink readlinkat rename renameat \
+    renameat2 sendfile splice stat statfs statx symlink symlinkat unlinkat utimensat write writev";
 
 const MOUNTS: &str = "mount move_mount open_tree pivot_root setns umount2 unshare";
 
