@@ -22,6 +22,8 @@ pub(crate) fn init(command: &Command) -> Result<(), Failure> {
     let filter = filter(if directives.is_empty() { default } else { &directives })?;
     let ansi = stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(LogWriter).with_ansi(ansi);
+    // The library would report a failed write with `eprintln!`, which panics if stderr is a closed pipe.
+    let builder = builder.log_internal_errors(false);
     match format {
         LogFormat::Text => builder.init(),
         LogFormat::Json => builder.json().init(),

@@ -470,6 +470,15 @@ fn a_closed_pipe_cancels_the_run_quietly() {
 }
 
 #[test]
+fn a_closed_pipe_for_the_log_changes_nothing() {
+    let sandbox = Sandbox::new();
+    sandbox.file("p.yaml", &pipeline(&[("step", "timeout: 10m", "true")]));
+    let (_, closed) = std::io::pipe().unwrap();
+    let mut command = sandbox.with_docker(&["run", "p.yaml"]);
+    assert_eq!(exit_code(&command.env("LONGSHORE_LOG", "debug").stderr(closed).output().unwrap()), 0);
+}
+
+#[test]
 fn a_full_disk_for_the_output_cancels_the_run() {
     let sandbox = Sandbox::new();
     sandbox.file("p.yaml", &pipeline(&[("long", "timeout: 10m", LONG)]));
