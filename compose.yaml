@@ -28,8 +28,6 @@ x-worker: &worker
     LONGSHORE_REGISTRY: http://registry:5000/longshore/snapshots
     LONGSHORE_SLOTS: ${LONGSHORE_SLOTS:-2}
     LONGSHORE_DRAIN: 60
-    # The Engine's directories are mounted read-only.
-    LONGSHORE_SNAPSHOTS: commit
     # Without a value: only if .env has them.
     LONGSHORE_DEFAULT_LIMITS:
     LONGSHORE_MAX_LIMITS:
@@ -37,6 +35,7 @@ x-worker: &worker
     LONGSHORE_NETWORK_ALLOW:
     LONGSHORE_NETWORK_DENY:
     LONGSHORE_PULL:
+    LONGSHORE_SNAPSHOTS:
   # The drain, and 25 s to hand back steps and remove containers.
   stop_grace_period: 85s
   restart: unless-stopped

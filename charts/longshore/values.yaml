@@ -186,8 +186,8 @@ worker:
     # layers with `docker save`.
     dataRoot: /var/lib/docker
     # The `root` of the Engine's containerd, where the containerd image store has its layers. The directory is mounted
-    # read-only, and only if `dataRoot` is set. If empty, workers that use the containerd image store cannot reuse
-    # containers for sibling steps, and do not notice a deleted layer.
+    # read-only, and only if `dataRoot` is set. If empty, workers that use the containerd image store do not notice a
+    # deleted layer.
     containerdRoot: /var/lib/containerd
   registry:
     # Snapshots move between nodes through this repository, such as `registry.example.com/ci/snapshots`. If empty,
@@ -206,11 +206,10 @@ worker:
   # supervisor: no container is kept for a later step, no step survives a restart of its worker, and `exclusive` steps
   # are refused.
   hostPID: true
-  # With `auto`, a snapshot keeps its container's directory instead of copying it, which saves seconds for each large
-  # layer. The worker then mounts the Engine's directories writable, and gets `CAP_SYS_ADMIN` and the
-  # capabilities to create any file. This setting needs `hostPID` and `docker.dataRoot`. With `commit`, the worker
-  # uses `docker commit`.
-  snapshots: commit
+  # With `auto`, steps take turns in containers, and a snapshot keeps a step's directory instead of copying it. That
+  # needs `hostPID`, and the worker starts a helper container with `CAP_SYS_ADMIN` on the Engine. With `commit`, the
+  # worker uses `docker commit`, and a new container for each fork.
+  snapshots: auto
   # A directory on the node for the worker's id, records and buffered log output. A restarted worker adopts its steps
   # from there.
   stateHostPath: /var/lib/longshore

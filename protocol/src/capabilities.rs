@@ -46,7 +46,7 @@ pub enum Capability {
     SourceUpdates,
     /// The worker follows a pull policy. Since 0.4.0.
     Pull,
-    /// The worker knows snapshots with exchanged layers, on its Engine and in transfers. Since 0.4.0.
+    /// The worker knows snapshots that are no ordinary images, on its Engine and in transfers. Since 0.4.0.
     ExchangedLayers,
     /// The worker gives a step its own Docker Engine. Since 0.4.0.
     Docker,
@@ -57,7 +57,8 @@ pub enum Capability {
     /// The worker gives a step its share of a list of tests. Since 0.4.0.
     Split,
     /// The worker confines untrusted code in the ways that 0.5.0 has added, such as a sandbox's `cap_drop` and
-    /// `read_only`. Since 0.5.0.
+    /// `read_only`, and shares the store of layers with the other workers of its Engine. Since 0.5.0. A worker without
+    /// supervisors can do neither.
     Confinement,
     /// A capability from a later version. No worker of this version has it.
     #[serde(other)]

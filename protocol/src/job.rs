@@ -44,7 +44,7 @@ pub struct Job {
     #[serde(rename = "keep_failed", default, skip_serializing_if = "std::ops::Not::not")]
     pub hands_over_failed: bool,
     /// Whether the step's snapshot may have exchanged layers. Otherwise it must be an ordinary image, because a person,
-    /// a row or a worker before 0.4.0 will use it.
+    /// the first step of a row, or a worker that cannot reach those layers will use it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_exchange: bool,
     /// The capabilities that the run needs, if they go beyond what a worker of 0.2.0 can do (P28).

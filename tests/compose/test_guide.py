@@ -142,7 +142,7 @@ def test_a_step_and_all_data_outlast_a_stop(host):
 
 def test_remove(host):
     host.run(GUIDE["Remove"])
-    assert host.run("docker ps --all --quiet; docker volume ls --quiet") == ""
+    assert host.run("docker ps --all --quiet; docker volume ls --quiet").split() == ["longshore-layers"]
 
 
 def test_a_new_fleet_works_there_without_settings(host):

@@ -43,7 +43,7 @@ def user(tmp_path):
     yield own
     own.stop()
     assert docker("ps", "--all", "--format", "{{.Names}}") == ""
-    assert [name for name in docker("volume", "ls", "--quiet").split() if "cache" not in name] == []
+    assert {name for name in docker("volume", "ls", "--quiet").split() if "cache" not in name} <= {"longshore-layers"}
 
 
 @pytest.fixture(scope="session")

@@ -3,7 +3,8 @@
 use std::path::Path;
 
 use longshore_tests::disk::SmallDisk;
-use longshore_tests::engine::{containers, docker, image_of, images, try_docker};
+pub(crate) use longshore_tests::engine::has_image;
+use longshore_tests::engine::{containers, docker, try_docker};
 use longshore_tests::fan_out::BUSYBOX;
 use longshore_tests::private_services::{PrivateServices, import_base_images};
 use longshore_tests::services;
@@ -38,11 +39,7 @@ pub(crate) fn reset_all() {
 
 /// The names of the snapshots in an Engine.
 pub(crate) fn snapshots(engine: &str) -> Vec<String> {
-    images(engine, "longshore/*")
-}
-
-pub(crate) fn has_image(engine: &str, image: &str) -> bool {
-    try_docker(engine, &["image", "inspect", &image_of(engine, image)]).status.success()
+    longshore_tests::engine::snapshots(engine, "")
 }
 
 /// Makes an image that no other Engine has, with a layer that holds `/marker`. The image cannot be pulled from the

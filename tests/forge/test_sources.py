@@ -9,6 +9,7 @@ import shutil
 import pytest
 
 from tests.harness import BUSYBOX, SEED, Longshore, image_with_make, shell
+from tests.harness.engines import snapshots
 
 from .clones import started
 from .fleet import Fleet, pipeline
@@ -63,13 +64,14 @@ class Project:
 @pytest.fixture
 def project(tmp_path):
     def images():
-        return shell("docker images --quiet longshore/cache; docker images --quiet --filter dangling=true", tmp_path)
+        cached = {name for name in snapshots() if name.startswith("longshore/cache:")}
+        return cached | set(shell("docker images --quiet --filter dangling=true", tmp_path).split())
 
     before, own = images(), Project(tmp_path)
     yield own
     own.user.ok("replay")
     own.user.ok("gc", "--keep", "0s")
-    assert set(images().split()) <= set(before.split()), "a snapshot has outlived its runs"
+    assert images() <= before, "a snapshot has outlived its runs"
 
 
 @pytest.mark.parametrize("keys", [pytest.param({}, marks=pytest.mark.short), SOURCES], ids=["inherited", "repeated"])

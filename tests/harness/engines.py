@@ -20,6 +20,24 @@ def docker(*arguments, engine=None):
     return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
 
 
+def in_store(script, run=docker):
+    """Runs a script in the volume with the workers' own layers, which is created if it is missing."""
+    store = ["--volume", "longshore-layers:/store", "--workdir", "/store"]
+    return run("run", "--rm", "--network", "none", *store, BUSYBOX, "sh", "-ec", script)
+
+
+def snapshots():
+    """The first Engine's snapshots of both kinds."""
+    images = docker("images", "--format", "{{.Repository}}:{{.Tag}}", "longshore/*")
+    return {*images.split(), *in_store("[ ! -d names ] || ls names").replace("+", "/").split()}
+
+
+def remove_snapshot(name):
+    """Removes a snapshot of either kind behind the workers' backs."""
+    if not in_store(f"if rm names/{name.replace('/', '+')} 2>/dev/null; then echo {name} | tee -a changes; fi"):
+        docker("rmi", name)
+
+
 def shell(script, folder):
     """Runs a script in which `docker` means the first Engine, and returns its output."""
     env = os.environ | {"DOCKER_HOST": services.engine()}

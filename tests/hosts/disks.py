@@ -108,8 +108,28 @@ class Host:
         containers = ["ps", "--all", "--quiet", "--filter", r"name=\.[0-9a-f]{32}\."]
         until("the steps' containers are gone", lambda: not self.docker(*containers))
 
+    def containers(self, *flags):
+        """Docker 20.10 can go on listing a container that it has removed at its start, but without a name."""
+        return self.docker("ps", "--all", "--format", "{{.Names}}", *flags).split()
+
     def images(self, pattern):
         return self.docker("images", "--format", "{{.Repository}}:{{.Tag}}", pattern).split()
+
+    def stored(self, directory):
+        """The entries of a directory of the volume with the workers' own layers. This works on a full disk."""
+        listed = as_root("find", self.disk.path / "data", "-maxdepth", "6", "-path", f"*/_data/{directory}/*", "-prune")
+        return [Path(path).name.replace("+", "/") for path in listed.split() if "longshore-layers" in path]
+
+    def stacks(self):
+        """The cached snapshots that are layers of the workers' own."""
+        return [name for name in self.stored("names") if name.startswith("longshore/cache")]
+
+    def remove_stacks(self):
+        """Removes the volume, as an operator does who has stopped the workers. Images keep no tag for it."""
+        until("no container has the volume", lambda: not self.containers("--filter", "volume=longshore-layers"))
+        self.docker("volume", "rm", "--force", "longshore-layers")
+        for tag in self.images("longshore-base"):
+            self.docker("rmi", tag)
 
     def sizes(self, name):
         """The sizes of all files of this name in the Engine's layers and volumes."""

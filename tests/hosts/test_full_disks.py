@@ -15,11 +15,11 @@ def test_snapshots_are_evicted_when_inodes_run_low(user):
         host.start_worker()
         many_files = "mkdir /many; cd /many; seq 3000 | xargs touch"
         user.run({"name": "parent", "cache": True, "run": many_files}, {"from": "parent", "run": "true"})
-        assert host.images("longshore/cache")
+        assert host.stacks()
         host.wait_for_removals()
         host.disk.fill("inodes", leave=1000)
         until("the snapshot is evicted", lambda: os.statvfs(host.disk.path).f_ffree > 3500)
-        assert host.images("longshore/cache") == []
+        assert host.stacks() == []
         assert user.run({"run": many_files}).outcome() == "passed"
 
         host.wait_for_removals()

@@ -43,8 +43,7 @@ def test_a_reported_snapshot_survives(user, store, worker):
         until("the child runs", lambda: "waiting" in user.call("logs", "last", "s")[1])
         host.cut_power()
 
-        [snapshot] = host.images("longshore/cache")
-        host.docker("run", "--rm", "--network", "none", snapshot, "sh", "-c", CHILD["run"])
+        assert len(host.stacks()) == 1
         host.start_worker(prefix=prefix_of(worker, host))
         user.ok("watch", "last")
         assert len(steps(user)["parent"]["attempts"]) == 1
@@ -339,6 +338,7 @@ def test_a_coordinator_keeps_the_layers_outputs_and_logs_that_it_has_confirmed(u
         log = user.ok("logs", "last", "s")
         address = user.api("POST", "/v1/blobs/layers", ADMIN, data=layer).headers["Location"]
         user.processes[0].kill()
+        user.processes[0].wait()
         copy = disk.copy()
         user.stop()
         disk.unmount()

@@ -94,17 +94,17 @@ def version_of(host, image):
         ("sid", "prune", "default"),
     ],
 )
-def test_a_snapshot_keeps_the_blobs_of_its_base_for_as_long_as_it_exists(user, engine, removal, maker):
+def test_a_snapshot_keeps_no_layer_of_its_base_without_its_blob(user, engine, removal, maker):
     with host_with_images(user, engine) as (host, _, [one, two, _]):
         host.start_worker()
         user.worker(ADMIN, "--pool", "sender")
         assert passes_on(user, one, maker)
-        assert [name.endswith(".local") for name in host.images("longshore/cache")] == [True]
+        assert (len(host.stacks()), host.images("longshore/cache")) == (1, [])
+        until("no container uses the base", lambda: not host.docker("ps", "-aq", "--filter", f"ancestor={one}"))
         if removal == "rmi":
-            until("no container uses the base", lambda: not host.docker("ps", "-aq", "--filter", f"ancestor={one}"))
-            host.docker("rmi", "--force", host.docker("images", "--quiet", one).strip())
+            host.docker("rmi", one)
         else:
-            host.docker("system", "prune", "--all", "--force", "--filter", "label!=longshore.exchanged-above")
+            host.docker("system", "prune", "--all", "--force")
         assert not host.images(one)
         # No worker is involved in this pull, so nothing is repaired.
         host.docker("pull", two)
@@ -112,7 +112,8 @@ def test_a_snapshot_keeps_the_blobs_of_its_base_for_as_long_as_it_exists(user, e
         assert passes_on(user, two)
 
         user.stop()
-        host.docker("rmi", two, *host.images("longshore/cache"))
+        host.remove_stacks()
+        host.docker("rmi", two)
         until("the layer is gone", lambda: host.sizes(SHARED_BLOB) == host.sizes("version") == [])
 
 

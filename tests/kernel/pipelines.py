@@ -63,13 +63,14 @@ class Pipelines:
     def test_a_fan_out(self, way):
         run, children = way.run("fan-out"), [f"child[n={n}]" for n in range(1, 7)]
         assert [run.value(child, "files") for child in children] == [f"{n} parent" for n in range(1, 7)]
-        # The first child of a cached step has the Engine's root, and later ones get theirs from the mounter.
-        assert 1 < run.containers(*children) < len(children)
+        assert run.containers(*children) < len(children)
         assert {run.value(child, "profile") for child in children} == {ENFORCED}
         assert len({run.value(child, "mounts") for child in children}) == 1
-        # Both ways must be allowed to exchange layers. The snapshot is removed, so that the next way makes its own.
-        snapshot = run.attempt("parent")["snapshot"] + ".local"
-        way.guest.run(f"docker image inspect {snapshot}; docker rmi --force {snapshot}")
+        # Both ways must keep layers of their own. The name is removed, so that the next way makes its own snapshot.
+        name = run.attempt("parent")["snapshot"].replace("/", "+")
+        way.guest.run(
+            f"docker run --rm --network none -v longshore-layers:/store busybox:latest rm /store/names/{name}"
+        )
 
     def test_a_kill_for_memory_is_the_outcome_of_that_step_alone(self, way):
         run = way.run("memory-kill", code=1)

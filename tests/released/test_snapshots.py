@@ -4,7 +4,7 @@ import pytest
 
 from tests.harness import ADMIN, BINARY
 from tests.hosts.disks import own_host
-from tests.hosts.test_exchanges import CHECK, STORES, pipeline
+from tests.hosts.test_own_layers import CHECK, STORES, check_saved, pipeline
 
 
 @pytest.mark.releases(first="0.2.0")
@@ -20,4 +20,24 @@ def test_snapshots_move_in_both_directions(user, old, store):
         ended = user.run(parent, there, {"from": "there", "pool": "default", "run": f"{CHECK}; grep old /old"})
         assert ended.outcome() == "passed"
         assert [len(step["attempts"]) for step in ended.steps.values()] == [1, 1, 1]
+        assert len(host.stacks()) == 1
+
+
+@pytest.mark.releases(first="0.4.0")
+@pytest.mark.parametrize("store", STORES)
+def test_a_snapshot_that_the_release_has_left_on_a_host_is_a_hit_and_can_be_copied(user, old, store):
+    with own_host(user, store) as host:
+        user.binary = old
+        host.start_worker()
+        user.binary = BINARY
+        parent, child = pipeline()
+        assert user.run(parent, child).outcome() == "passed"
         assert [name.endswith(".local") for name in host.images("longshore/cache")] == [True]
+        host.worker.terminate()
+        host.worker.wait()
+
+        host.start_worker()
+        middle = child | {"name": "middle", "cache": True, "run": f"{CHECK}; touch /middle"}
+        ended = user.run(parent, middle, {"from": "middle", "run": f"{CHECK}; cat /middle", "snapshot": "always"})
+        assert (ended.outcome(), ended.steps["parent"]["cached"]) == ("passed", True)
+        check_saved(user, host, ended.steps["s"]["attempts"][0]["snapshot"])

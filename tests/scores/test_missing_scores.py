@@ -11,6 +11,7 @@ import pytest
 
 import longshore
 from tests.harness import ADMIN, BUSYBOX, SEED, TIMEOUT_S, docker, until
+from tests.harness.engines import remove_snapshot, snapshots
 
 pytestmark = pytest.mark.short
 
@@ -19,10 +20,6 @@ DRAW = 'echo "sample=s$(cat /proc/sys/kernel/random/uuid)" | tee /answer >>$LONG
 # The judge cannot start without its secret, so its rows are `infra` until the secret exists.
 JUDGE = {"from": "answer", "secrets": ["JUDGE_KEY"], "run": "cat /answer >>$LONGSHORE_OUTPUT"}
 PROGRAMS = {"passed": "true", "failed": "false", "infra": "missing"}
-
-
-def snapshots():
-    return set(docker("images", "--format", "{{.Repository}}:{{.Tag}}", "longshore/*").split())
 
 
 def answer_without_judge(user):
@@ -69,7 +66,7 @@ def test_a_retry_scores_the_same_answers(anywhere):
 
 def test_a_row_whose_answer_is_lost_restarts_and_is_counted(user):
     answers, kept = answer_without_judge(user)
-    docker("rmi", min(kept))
+    remove_snapshot(min(kept))
     retry_with_judge(user)
     is_new = [new["values"] != old["values"] for new, old in zip(user.results("answer"), answers, strict=True)]
     assert (sum(is_new), user.column("restarted")) == (1, is_new)

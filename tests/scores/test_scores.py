@@ -6,7 +6,8 @@ import subprocess
 
 import pytest
 
-from tests.harness import TIMEOUT_S, docker, until
+from tests.harness import TIMEOUT_S, until
+from tests.harness.engines import remove_snapshot, snapshots
 
 pytestmark = pytest.mark.short
 
@@ -51,10 +52,11 @@ def test_a_cached_test_judges_each_new_answer(user):
 def test_a_row_shows_the_answer_that_was_scored_after_its_snapshot_is_gone(user):
     answer = user.rows(THREE) | {"name": "answer", "cache": True, "run": f"{SAMPLE}; cp $LONGSHORE_OUTPUT /answer"}
     test = {"from": "answer", "run": "cat /answer >>$LONGSHORE_OUTPUT"}
-    others = set(docker("images", "--quiet").split())
+    others = snapshots()
     user.run(answer, test)
     first = user.column("values")
-    docker("rmi", "--force", *set(docker("images", "--quiet").split()) - others)
+    for snapshot in snapshots() - others:
+        remove_snapshot(snapshot)
     for is_cached in [False, True]:
         user.run(answer, test)
         answers = user.results("answer")

@@ -8,7 +8,7 @@ use longshore_protocol::{Attempt, Outcome, RunId};
 use longshore_wire::logs::event::LogLine;
 use serde_json::{Value, json};
 
-use crate::engine::try_docker;
+use crate::engine::remove_images;
 use crate::fleet::Fleet;
 use crate::wait::{PATIENCE, poll};
 
@@ -162,15 +162,7 @@ impl<'a> Run<'a> {
         let view = self.view().await;
         let snapshots: Vec<_> = all_attempts(&view).filter_map(|attempt| attempt.snapshot.as_ref()).collect();
         for engine in self.fleet.engines().iter().filter(|_| !snapshots.is_empty()) {
-            // Each snapshot exists on only one of the Docker Engines. Without `--force`, the containerd store keeps the
-            // parent of an image.
-            let names: Vec<_> =
-                snapshots.iter().flat_map(|id| [id.to_string(), format!("{id}{}", crate::engine::LOCAL)]).collect();
-            let args = ["image", "rm", "--force"].into_iter().chain(names.iter().map(String::as_str));
-            let removal = try_docker(engine, &args.collect::<Vec<_>>());
-            let said = String::from_utf8_lossy(&removal.stderr);
-            let were_absent = !said.is_empty() && said.lines().all(|line| line.contains("No such image"));
-            assert!(removal.status.success() || were_absent, "snapshots stay: {said}");
+            remove_images(engine, &snapshots.iter().map(|id| id.as_str()).collect::<Vec<_>>());
         }
     }
 }

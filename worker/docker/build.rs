@@ -13,7 +13,7 @@ use std::process::Command;
 const PACKAGE: &str = "longshore-supervisor";
 
 /// The supervisor package's second binary, which reads Docker's layers for a worker that is not root.
-const VIEWER: &str = "longshore-viewer";
+const HELPER: &str = "longshore-helper";
 
 /// The Cargo profile for the supervisor, defined in the workspace's `Cargo.toml`. It produces a small binary without
 /// unwinding tables.
@@ -46,9 +46,9 @@ fn main() {
     let bytes = std::fs::read(&binary).expect("it has just been copied");
     println!("cargo::rustc-env=LONGSHORE_SUPERVISOR={}", binary.display());
     println!("cargo::rustc-env=LONGSHORE_SUPERVISOR_NAME=supervisor-{:016x}", hash(&bytes));
-    let viewer = out.join(VIEWER);
-    std::fs::copy(dir.join(&target).join(PROFILE).join(VIEWER), &viewer).expect("cargo has just built it");
-    println!("cargo::rustc-env=LONGSHORE_VIEWER={}", viewer.display());
+    let helper = out.join(HELPER);
+    std::fs::copy(dir.join(&target).join(PROFILE).join(HELPER), &helper).expect("cargo has just built it");
+    println!("cargo::rustc-env=LONGSHORE_HELPER={}", helper.display());
 }
 
 /// Hashes bytes to tell versions apart. A non-cryptographic hash is enough, because the input comes only from our own

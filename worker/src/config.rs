@@ -185,9 +185,9 @@ pub struct Config {
 /// How a worker makes snapshots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SnapshotMode {
-    /// Keep a container's upper directory as its layer, if a trial shows that this works on the Engine.
+    /// Give containers roots of the worker's own, whose upper directories become layers, if that works on the Engine.
     Auto,
-    /// Use `docker commit`, and never write into the Engine's directories.
+    /// Use only Docker's API: `docker commit`, and a new container for each fork.
     Commit,
 }
 

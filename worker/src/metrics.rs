@@ -221,8 +221,9 @@ pub const METRICS: &[MetricDoc] = &[
     MetricDoc {
         name: SNAPSHOTS,
         kind: MetricKind::Counter,
-        help: "Snapshots by how they were made: by an exchange, as an ordinary image because one was needed, or by \
-               `docker commit` because the exchange is turned off, has failed its trial, or has failed for one container.",
+        help: "Snapshots by how they were made: as a layer of the worker's own (`exchange`), as an ordinary image \
+               because one was needed, or by `docker commit` because own layers are turned off, do not work on the \
+               host, or have just failed.",
         labels: &[("way", <SnapshotWay as strum::VariantNames>::VARIANTS)],
     },
     MetricDoc {

@@ -1,7 +1,7 @@
 //! The rules for a [workspace](crate::workspace)'s container. This module does no I/O.
 //!
-//! - A child may reuse its parent's parked container, or a spare container that [a
-//!   sibling](shares_with_siblings) has left. In both cases there must be no
+//! - A child may reuse its parent's parked container, or a spare container that [another
+//!   step](shares_with_siblings) has left. In both cases there must be no
 //!   [misfit](longshore_protocol::fit::MadeWith::misfit) in tenant, network, mounts, devices, services, entrypoint or
 //!   `fresh`.
 //! - [`commit_cause`] decides from the job's [`Handover`] whether the container is committed after its command.
@@ -114,14 +114,14 @@ pub(crate) fn commit_cause(facts: &Facts<'_>) -> Option<Cause> {
 pub(crate) enum Fate {
     /// The container waits for a child, with the step's files (P19).
     Park,
-    /// The container is reset to the parent step's files, and kept for another step with the same parent.
+    /// The container is reset, and kept for another step.
     Reset,
     /// The container is stopped, and waits for a debug session (P31).
     Retire,
     Remove,
 }
 
-/// Decides what happens to a container. Call this after the commit, if there is one: a snapshot ends its container.
+/// Decides what happens to a container. Call this after the commit, if there is one: a snapshot takes its files away.
 pub(crate) fn fate(facts: &Facts<'_>) -> Fate {
     let passed = facts.outcome.is_passed();
     let failed = facts.outcome.is_users_failure();
@@ -132,13 +132,16 @@ pub(crate) fn fate(facts: &Facts<'_>) -> Fate {
     // When failures are frequent, prefer reusing the container to keeping it for debugging. Siblings must be able to
     // reuse containers even when most of them fail.
     let siblings_need_it = facts.may_reset && facts.is_flooded;
-    if !facts.is_idle || facts.is_committed {
+    let may_be_spare = (passed || failed) && facts.may_reset && facts.spares < 2 * facts.spares_max;
+    if !facts.is_idle || facts.is_committed && !may_be_spare {
         Fate::Remove
+    } else if facts.is_committed {
+        Fate::Reset
     } else if passed && serves_a_child && facts.may_park {
         Fate::Park
     } else if serves_debugging && facts.may_retire && !siblings_need_it {
         Fate::Retire
-    } else if (passed || failed) && facts.may_reset && facts.spares < 2 * facts.spares_max {
+    } else if may_be_spare {
         Fate::Reset
     } else {
         Fate::Remove
@@ -185,11 +188,10 @@ pub(crate) fn limit(kind: Kind, config: &Config, needs_disk: bool, is_stopping: 
     Limit { count, time }
 }
 
-/// Whether a step can take turns in one container with other steps that have the same parent. Such a container cannot
-/// become a snapshot.
+/// Whether a step can take turns in one container with other steps. The Engine cannot commit such a container.
 pub(crate) fn shares_with_siblings(job: &Job) -> bool {
     let features = &job.spec.features;
-    !may_be_committed(job) && features.shares_containers() && !features.fresh
+    (job.may_exchange || !may_be_committed(job)) && features.shares_containers() && !features.fresh
 }
 
 /// Whether a step's container might be committed, either when the step ends or later while the container is kept for a
@@ -198,28 +200,42 @@ fn may_be_committed(job: &Job) -> bool {
     job.handover != Handover::Nothing || job.hands_over_failed
 }
 
-/// The kind of image that a step's snapshot must be.
-pub(crate) fn snapshot_form(may_exchange: bool) -> SnapshotForm {
-    if may_exchange { SnapshotForm::Fastest } else { SnapshotForm::Ordinary }
+/// Whether a step's files may become a layer of the worker's own.
+pub(crate) fn keeps_own_layer(job: &Job) -> bool {
+    job.may_exchange && may_be_committed(job)
 }
 
-/// The kind of image that a step must start from. A row must not see whether its files are the parent's own inodes, as
-/// git's index would. A sandbox is committed while it lives, and such a layer cannot be packed on top of exchanged
-/// ones.
+/// The kind of image that a step's snapshot must be.
+pub(crate) fn snapshot_form(job: &Job) -> SnapshotForm {
+    match job.spec.features.row {
+        _ if !job.may_exchange => SnapshotForm::Ordinary,
+        Some(_) => SnapshotForm::Copies,
+        None => SnapshotForm::Fastest,
+    }
+}
+
+/// The kind of image that a step must start from. A row's verdict must not depend on its host's way, nor on whether its
+/// files are the parent's own inodes, as git's index would. A sandbox is committed while it lives, so it runs on the
+/// Engine's root.
 pub(crate) fn base_form(job: &Job) -> SnapshotForm {
     let features = &job.spec.features;
-    let needs_copies = features.row.is_some() || features.sandbox.is_some() || features.push.is_some();
-    if needs_copies { SnapshotForm::Ordinary } else { SnapshotForm::Fastest }
+    match features.row {
+        _ if features.sandbox.is_some() || features.push.is_some() => SnapshotForm::Ordinary,
+        Some(_) => SnapshotForm::Copies,
+        None => SnapshotForm::Fastest,
+    }
 }
 
-/// The kind of image for a step's staged sources. An exchanged one would be copied again for each ordinary snapshot.
+/// The kind of image for a step's staged sources. Any but an ordinary one would be copied again for each ordinary
+/// snapshot.
 pub(crate) fn staged_form(job: &Job) -> SnapshotForm {
-    if may_be_committed(job) && !job.may_exchange { SnapshotForm::Ordinary } else { base_form(job) }
+    let is_fastest = base_form(job) == SnapshotForm::Fastest && (job.may_exchange || !may_be_committed(job));
+    if is_fastest { SnapshotForm::Fastest } else { SnapshotForm::Ordinary }
 }
 
-/// Whether it pays to prepare an exchange while the step runs.
-pub(crate) fn expects_exchange(job: &Job) -> bool {
-    job.may_exchange && matches!(job.handover, Handover::Snapshot | Handover::Cached { .. })
+/// Whether it pays to write the step's files to the disk while it runs.
+pub(crate) fn expects_snapshot(job: &Job) -> bool {
+    snapshot_form(job) == SnapshotForm::Fastest && matches!(job.handover, Handover::Snapshot | Handover::Cached { .. })
 }
 
 /// Why a container is committed: the values of the label `cause`.
@@ -332,6 +348,10 @@ mod tests {
     #[test]
     fn spares_do_not_pile_up_behind_a_slow_engine() {
         let sibling = Facts { may_reset: true, spares_max: 2, ..facts(&Handover::Nothing, &Outcome::Passed) };
+        assert_eq!(
+            fate(&Facts { is_committed: true, handover: &Handover::Live, may_retire: true, ..sibling }),
+            Fate::Reset
+        );
         assert_eq!([3, 4].map(|spares| fate(&Facts { spares, ..sibling })), [Fate::Reset, Fate::Remove]);
     }
 

@@ -35,7 +35,6 @@ longshore/pool: {{ quote .pool.name }}
 {{- $containerdRoot := dig "containerdRoot" "/var/lib/containerd" $worker.docker }}
 {{- if or (not $worker.docker.dataRoot) (eq $containerdRoot (toString $worker.docker.dataRoot)) }}{{ $containerdRoot = "" }}{{ end }}
 {{- $ca := include "longshore.caKey" $root }}
-{{- $exchanges := eq (dig "snapshots" "commit" $worker) "auto" }}
 {{- $stepCa := dig "caCert" "existingSecret" "" $worker }}
 {{- $logins := include "longshore.registrySecret" $root -}}
 metadata:
@@ -110,7 +109,7 @@ spec:
       env: {{- include "longshore.env" $root | nindent 8 }}
         # A variable instead of a flag, so that the chart also starts workers before 0.4.0.
         - name: LONGSHORE_SNAPSHOTS
-          value: {{ ternary "auto" "commit" $exchanges }}
+          value: {{ dig "snapshots" "auto" $worker }}
         {{- if $logins }}
         - name: DOCKER_CONFIG
           value: /etc/longshore/docker
@@ -125,11 +124,11 @@ spec:
       resources: {{- toYaml . | nindent 8 }}
       {{- end }}
       securityContext:
-        # The Engine's socket belongs to root. The other capabilities are for snapshots without copying.
+        # The Engine's socket belongs to root.
         runAsUser: 0
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true
-        capabilities: {drop: [ALL], add: [DAC_OVERRIDE{{ if $exchanges }}, SYS_ADMIN, CHOWN, FOWNER, FSETID, MKNOD, SETFCAP{{ end }}]}
+        capabilities: {drop: [ALL], add: [DAC_OVERRIDE]}
       volumeMounts:
         # The socket's directory, since a restarted Engine makes a new socket. Not at its path on the node: /var/run is
         # a link to /run, and would cover what Kubernetes mounts there. A socket works on a read-only mount.
@@ -146,14 +145,14 @@ spec:
         {{- with $worker.docker.dataRoot }}
         - name: data-root
           mountPath: {{ . }}
-          readOnly: {{ not $exchanges }}
+          readOnly: true
           mountPropagation: HostToContainer
         {{- end }}
         {{- with $containerdRoot }}
         # The worker follows the paths in a container's mount options to its layers.
         - name: containerd-root
           mountPath: {{ . }}
-          readOnly: {{ not $exchanges }}
+          readOnly: true
           mountPropagation: HostToContainer
         {{- end }}
         {{- if $logins }}

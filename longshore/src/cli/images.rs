@@ -21,7 +21,7 @@ pub(crate) struct ImageArgs {
     #[arg(long, env = "LONGSHORE_CA_CERT", value_name = "FILE")]
     ca_cert: Option<PathBuf>,
 
-    /// How to make snapshots: auto keeps a container's own directory where that works, commit always copies it
+    /// How to make snapshots: auto keeps layers of the worker's own where that works, commit uses only Docker's API
     #[arg(long, env = "LONGSHORE_SNAPSHOTS", value_name = "HOW", default_value = "auto")]
     snapshots: Snapshots,
 }

@@ -9,7 +9,7 @@ use longshore_protocol::{EngineId, ExecutionId, RunId, SnapshotId, WorkerId};
 use longshore_storage::store::StoreError;
 use longshore_worker_docker::DockerEngine;
 
-use super::engine::{FoundEngine, find_engine};
+use super::engine::{FoundEngine, find_engine, with_store};
 use crate::failure::Failure;
 use crate::state_dir::{DeadRun, LockNote, RunLock, StateDir, unusable};
 
@@ -35,7 +35,7 @@ pub(super) async fn clean_up(
         return Vec::new();
     }
     let runs: Vec<_> = dead.iter().map(|dead| (dead.run, &dead.note)).collect();
-    if let Err(error) = remove_all_of(&state, &engine, &runs).await {
+    if let Err(error) = remove_all_of(&state, &engine, &runs, async {}).await {
         tracing::warn!(%error, "cannot remove the containers of interrupted runs; the next run tries again");
         return Vec::new();
     }
@@ -61,7 +61,7 @@ pub(crate) async fn interrupted(state: &StateDir, docker: Option<&str>, dry_run:
     if dry_run {
         return Ok(dead.iter().map(|dead| dead.run).collect());
     }
-    Ok(clean_up(state.clone(), engine, info.id, dead).await)
+    Ok(with_store(&engine, state, Box::pin(clean_up(state.clone(), engine.clone(), info.id, dead))).await)
 }
 
 /// Finds the runs whose process has died and whose containers are on this Docker Engine, although their lock file names
@@ -82,7 +82,8 @@ async fn dead_before_upgrade(
 /// Removes whatever this process's run has left on the Docker Engine after its worker has stopped. The run's lock file
 /// is deleted only if everything was removed.
 pub(super) async fn leave(state: &StateDir, engine: &DockerEngine, run: RunId, note: &LockNote, lock: RunLock) {
-    match remove_all_of(state, engine, &[(run, note)]).await {
+    let removed = Box::pin(remove_all_of(state, engine, &[(run, note)], engine.close_store())).await;
+    match removed {
         Ok(()) => {
             if let Err(error) = state.remove_worker_dir(run).and_then(|()| lock.remove()) {
                 tracing::warn!(%error, "cannot remove the lock of this run");
@@ -93,11 +94,12 @@ pub(super) async fn leave(state: &StateDir, engine: &DockerEngine, run: RunId, n
 }
 
 /// Removes the containers and snapshots of these runs. The snapshots of steps with `snapshot: always` are kept, and
-/// so are the answers that a retry would score again.
+/// so are the answers that a retry would score again. `after_snapshots` runs before the helper containers are removed.
 async fn remove_all_of(
     state: &StateDir,
     engine: &DockerEngine,
     runs: &[(RunId, &LockNote)],
+    after_snapshots: impl Future<Output = ()>,
 ) -> Result<(), EngineError> {
     let owners: Vec<WorkerId> = runs.iter().map(|(run, _)| state.owner(*run)).collect();
     for container in engine.containers().await? {
@@ -105,16 +107,15 @@ async fn remove_all_of(
             engine.destroy(&container).await?;
         }
     }
-    // Remove the workers' helper containers last, because they hold the network namespaces that the steps' containers
-    // use.
-    engine.remove_dead(|owner, _| owners.contains(owner)).await?;
     let snapshots = engine.snapshots().await?;
     for (run, note) in runs {
         for snapshot in temporary(state, *run, note, &snapshots).await {
             engine.remove_snapshot(snapshot).await?;
         }
     }
-    Ok(())
+    after_snapshots.await;
+    // Remove the workers' helper containers last, because the steps' containers and the snapshots need them.
+    engine.remove_dead(|owner, _| owners.contains(owner)).await
 }
 
 /// Selects the run's [ephemeral snapshots](SnapshotId::ephemeral) that must be deleted when the run ends.

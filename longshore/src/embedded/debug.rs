@@ -28,6 +28,7 @@ pub(crate) async fn debug(
     let note = LockNote { engine: found.info.id, lasting: Vec::new() };
     let lock = state.lock(id, &note).map_err(|error| unusable(state.root(), &error))?;
     let config = WorkerConfig { parked_max: Some(0), ..worker_config(state, id, 1, 0) };
+    super::engine::open_store(&found.engine, state, id);
     let served = async {
         let worker = Worker::open(config, Arc::new(MemoryBroker::new()), found.engine.clone()).await?;
         worker.debug(order, inputs, outputs).await

@@ -135,7 +135,11 @@ impl Embedded {
             Worker::open_knowing(config, Arc::new(broker.another()), engine.clone(), Some(info.clone())),
         );
         let coordinator = coordinator.map_err(|error| Failure::infra(format!("the run cannot be stored: {error}")))?;
-        let worker = worker.map_err(|error| Failure::infra(format!("the worker cannot start: {error}")))?;
+        let cannot_start = |error| Failure::infra(format!("the worker cannot start: {error}"));
+        let worker = worker.map_err(cannot_start)?;
+        // The coordinator of a resumed run knows the worker already, and a job that finds no queue costs an attempt.
+        worker.declare_queues().await.map_err(cannot_start)?;
+        engine::open_store(&engine, &state, run);
         Ok(Self {
             client: Client::new(Transport::in_process(coordinator.router())),
             kill: worker.kill(),

@@ -18,7 +18,7 @@ use longshore_wire::retention::Garbage;
 use longshore_wire::retention::ListedSnapshot;
 use serde::Serialize;
 
-use super::engine::{engine_failure, find_engine};
+use super::engine::{engine_failure, find_engine, with_store};
 use super::host_caches::Unused;
 use crate::cli::KeepArgs;
 use crate::failure::Failure;
@@ -208,18 +208,21 @@ impl Cleanup<'_> {
             return Ok(());
         }
         let found = find_engine(self.docker).await?;
-        while !page.is_empty() {
-            for (snapshot, kept) in &page {
-                if let Err(error) = found.engine.remove_snapshot(snapshot).await {
-                    tracing::warn!(%snapshot, %error, "cannot remove a snapshot, so its run stays");
-                    expired.remove(&kept.run);
-                } else if kept.engine != found.info.id {
-                    tracing::warn!(%snapshot, engine = %kept.engine, "a snapshot may be left on another Engine");
+        let remove = async {
+            while !page.is_empty() {
+                for (snapshot, kept) in &page {
+                    if let Err(error) = found.engine.remove_snapshot(snapshot).await {
+                        tracing::warn!(%snapshot, %error, "cannot remove a snapshot, so its run stays");
+                        expired.remove(&kept.run);
+                    } else if kept.engine != found.info.id {
+                        tracing::warn!(%snapshot, engine = %kept.engine, "a snapshot may be left on another Engine");
+                    }
                 }
+                page = references.unused_snapshots(page.last()).await.map_err(|error| self.failed(&error))?;
             }
-            page = references.unused_snapshots(page.last()).await.map_err(|error| self.failed(&error))?;
-        }
-        Ok(())
+            Ok(())
+        };
+        with_store(&found.engine, self.state, remove).await
     }
 
     /// Deletes the expired runs. Afterwards, `expired` holds only the runs that were really deleted.
@@ -255,7 +258,8 @@ impl Cleanup<'_> {
 
 /// Lists all snapshots on the Docker Engine, including snapshots that belong to fleets or to other state directories.
 pub(crate) async fn snapshots(state: &StateDir, docker: Option<&str>) -> Result<Vec<ListedSnapshot>, Failure> {
-    let here = find_engine(docker).await?.engine.snapshots().await.map_err(|error| engine_failure(&error))?;
+    let engine = find_engine(docker).await?.engine;
+    let here = with_store(&engine, state, engine.snapshots()).await.map_err(|error| engine_failure(&error))?;
     let mut inventory = Inventory::default();
     let failed = |error| unusable(state.root(), &error);
     let (runs, _) = inventory.of_history(state.history()).await.map_err(failed)?;

@@ -89,7 +89,7 @@ fn steps_get_dockers_proxies_and_snapshots_do_not() {
 fn doctor_says_when_children_share_containers() {
     let sandbox = Sandbox::new();
     let said = stdout(&finish(sandbox.with_docker(&["doctor"])));
-    assert!(said.contains("fan-out") && said.contains("made by exchange"), "{said}");
+    assert!(said.contains("fan-out") && said.contains("kept as the worker's own layers"), "{said}");
     assert!(said.contains("need no proxy settings"), "{said}");
     assert!(said.contains("children and rows share containers"), "{said}");
 }

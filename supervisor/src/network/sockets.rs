@@ -98,7 +98,7 @@ impl Sockets {
         }
     }
 
-    /// Has a [helper](crate::overlay::viewer::claim_router) change the namespace. This blocks.
+    /// Has a [helper](crate::overlay::helper::claim_router) change the namespace. This blocks.
     pub fn apply_by(&self, mut helper: UnixStream, change: &Change) -> io::Result<()> {
         let mut descriptors = self.descriptors().to_vec();
         let (kind, address) = match change {

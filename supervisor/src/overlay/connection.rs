@@ -1,4 +1,4 @@
-//! The messages between a worker and its [viewer](super::viewer). Each is a line of JSON.
+//! The messages between a worker and its [helper](super::helper). Each is a line of JSON.
 
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::os::unix::net::UnixStream;

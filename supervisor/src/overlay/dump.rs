@@ -13,7 +13,7 @@ use rustix::fs::{SeekFrom, seek};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
-use super::tree::{self, Archive, LayerFile};
+use super::tree::{self, Archive, LayerFile, OPAQUE};
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -59,13 +59,19 @@ pub(super) struct Properties {
 }
 
 pub(super) fn dump(layer: &Path, out: impl Write) -> io::Result<()> {
-    let mut dump = Dump(out);
-    tree::read(layer, &mut dump)?;
-    dump.write(&Item::End)?;
-    dump.0.flush()
+    Dump { out, is_exact: true }.write_layer(layer)
 }
 
-struct Dump<W>(W);
+/// Like [`dump`], but keeps only what `docker commit` keeps: no holes, no fractions of seconds, and of a file's
+/// attributes only its capabilities.
+pub(super) fn dump_as_committed(layer: &Path, out: impl Write) -> io::Result<()> {
+    Dump { out, is_exact: false }.write_layer(layer)
+}
+
+struct Dump<W> {
+    out: W,
+    is_exact: bool,
+}
 
 impl<W: Write> Archive for Dump<W> {
     fn add(&mut self, file: &LayerFile) -> io::Result<()> {
@@ -88,36 +94,45 @@ impl<W: Write> Archive for Dump<W> {
     }
 
     fn leave(&mut self, LayerFile { about, attributes, .. }: &LayerFile) -> io::Result<()> {
+        let is_kept = |name: &[u8]| self.is_exact || name == OPAQUE || name == b"security.capability";
+        let attributes = attributes.clone().into_iter().filter(|(name, _)| is_kept(name)).collect();
         self.write(&Item::Close(Properties {
             mode: about.mode() & 0o7777,
             uid: about.uid(),
             gid: about.gid(),
-            mtime: (about.mtime(), about.mtime_nsec()),
-            attributes: attributes.clone().into_iter().collect(),
+            mtime: (about.mtime(), if self.is_exact { about.mtime_nsec() } else { 0 }),
+            attributes,
             is_linked: !about.is_dir() && about.nlink() > 1,
         }))
     }
 }
 
 impl<W: Write> Dump<W> {
-    fn write(&mut self, item: &Item) -> io::Result<()> {
-        serde_json::to_writer(&mut self.0, item)?;
-        self.0.write_all(b"\n")
+    fn write_layer(mut self, layer: &Path) -> io::Result<()> {
+        tree::read(layer, &mut self)?;
+        self.write(&Item::End)?;
+        self.out.flush()
     }
 
-    /// Writes the parts of a file that are not holes.
+    fn write(&mut self, item: &Item) -> io::Result<()> {
+        serde_json::to_writer(&mut self.out, item)?;
+        self.out.write_all(b"\n")
+    }
+
+    /// Writes the parts of a file that are not holes, or all of it.
     fn write_data(&mut self, file: &File, size: u64) -> io::Result<()> {
         let mut end = 0;
         while end < size {
             let offset = match seek(file, SeekFrom::Data(end)) {
+                _ if !self.is_exact => 0,
                 Err(Errno::NXIO) => break, // the file ends with a hole
                 offset => offset?,
             };
-            end = seek(file, SeekFrom::Hole(offset))?;
+            end = if self.is_exact { seek(file, SeekFrom::Hole(offset))? } else { size };
             seek(file, SeekFrom::Start(offset))?;
             let length = end - offset;
             self.write(&Item::Data { offset, length })?;
-            if io::copy(&mut file.take(length), &mut self.0)? != length {
+            if io::copy(&mut file.take(length), &mut self.out)? != length {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
         }

@@ -1,37 +1,55 @@
-//! The overlay that is a container's root: its layers, and its replacement.
+//! The overlay that is a container's root: its layers, and its replacement (`docs/internals/decisions/roots.md`).
 //!
-//! `mount` finds the directories of the Engine's overlay. A `root` is an overlay of our own on the same layers, which a
-//! running container gets in its place (`docs/internals/decisions/siblings.md`).
+//! `mount` describes the Engine's overlay, whose layers `engine_layers` finds. A `root` is an overlay of our own, which
+//! a running container gets in its place, with its `mount_points`.
 //!
-//! A [`LayerStore`] makes snapshots of the Engine's directories: `survey` measures the upper one, `exchange` turns it
-//! into an image's layer, and a `record` finds that again. `tree` reads a layer, which `pack` writes as a tar. `dump`
-//! and `restore` copy it. A worker that lacks the rights for this work delegates it to a [`viewer`].
+//! The `store` has the layers that steps have written. `survey` measures one, and `tree` reads it, which `pack` writes as
+//! a tar. `dump` and `restore` copy it. A worker reaches all this by `calls`, and through a [`helper`].
 //!
 //! This code blocks, and never follows a step's symbolic links. No command may be running in the container.
 
+mod calls;
 mod connection;
 mod dump;
-mod exchange;
+mod engine_layers;
+pub mod helper;
 mod mount;
+mod mount_points;
 mod pack;
-mod record;
 mod restore;
 mod root;
 mod store;
 mod survey;
 mod tree;
-pub mod viewer;
 
-use std::fs::{DirEntry, FileType};
+use std::fs::{self, DirEntry, FileType};
 use std::io;
 use std::path::{Path, PathBuf};
 
-pub use self::exchange::{Exchange, PlaceholderLayer};
+use rustix::thread::CapabilitySet;
+
+pub use self::calls::{Held, LayerFormat, LayerStore};
 pub use self::mount::Overlay;
-pub use self::record::{LayerIds, Located};
-pub use self::root::{ROOTS, Root, RootOrder};
-pub use self::store::{LayerFormat, LayerStore, PendingSurvey};
+pub use self::root::{Parents, Root, RootOrder};
+pub use self::store::{Base, Changes, Cursor, Freeze, Ground, Inventory, Removal, Stack};
 pub use self::survey::{Listing, Survey};
+
+/// Where a helper container has the store.
+pub const STORE_AT: &str = "/store";
+
+/// Checks that this process can read and create files of any owner, mode and type, with the overlay's `trusted.`
+/// attributes. The kernel would silently omit those, and a directory that a step has replaced would look merged.
+pub fn check_rights() -> io::Result<()> {
+    use CapabilitySet as Set;
+    let needed =
+        Set::DAC_OVERRIDE | Set::SYS_ADMIN | Set::CHOWN | Set::FOWNER | Set::FSETID | Set::MKNOD | Set::SETFCAP;
+    let users = store::if_there(fs::read_to_string("/proc/self/uid_map"))?;
+    let is_of_host = users.is_none_or(|map| map.split_whitespace().eq(["0", "0", "4294967295"]));
+    if !is_of_host || !rustix::thread::capabilities(None)?.effective.contains(needed) {
+        return Err(io::Error::other("layers need the rights of the host's root, which a rootless Engine lacks"));
+    }
+    Ok(())
+}
 
 /// Calls `found` for every entry below a directory, with the entry's path relative to that directory. Links are not
 /// followed.
@@ -41,7 +59,7 @@ pub fn walk<E: From<io::Error>>(
 ) -> Result<(), E> {
     let mut directories = vec![PathBuf::new()];
     while let Some(directory) = directories.pop() {
-        for entry in std::fs::read_dir(root.join(&directory))? {
+        for entry in fs::read_dir(root.join(&directory))? {
             let entry = entry?;
             let kind = entry.file_type()?; // comes from the directory entry, without a `stat`
             let path = directory.join(entry.file_name());

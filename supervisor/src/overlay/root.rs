@@ -1,42 +1,43 @@
-//! Gives a running container a new root: an overlay with the layers and options of the Engine's, and an upper directory
-//! of our own (`docs/internals/decisions/siblings.md`). A helper container does the work, with one thread for each
-//! container.
+//! Gives a running container new roots: overlays of the Engine's layers, layers of the [store](super::store), and an
+//! upper directory of our own (`docs/internals/decisions/roots.md`). A helper container does the work, with one thread
+//! for each container. That thread adds these entries to the container's [`Holder`]:
 //!
 //! ```text
-//! ROOTS/<container>/l0, l1, …      links to the image's layers, because a mount's options must fit into 4 KiB
-//! ROOTS/<container>/upper          what has been written since the last switch
-//! ROOTS/<container>/next, old      the upper directories of the next root and, until it is deleted, of the last one
-//! ROOTS/<container>/work0, work1   the work directories, which the roots use in turn
-//! ROOTS/<container>/mount          where a root is mounted for a moment
+//! e0, e1, …, s0, s1, …   links to the layers of the Engine and of the store, because mount options must fit into 4 KiB
+//! next, old              the upper directories of the next root and, until it is deleted, of the last one
+//! work0, work1           the work directories, which the roots use in turn
+//! mount                  where a root is mounted for a moment
 //! ```
 
 use std::ffi::CString;
-use std::fs::{self, DirBuilder, File, FileTimes, Metadata};
+use std::fs::{self, File, FileTimes, Metadata};
 use std::io;
-use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, fchown, symlink};
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::{MetadataExt as _, fchown, symlink};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
+use rustix::fs::{CWD, fstat};
 use rustix::mount::{MountFlags, MoveMountFlags, UnmountFlags, mount, move_mount, unmount};
 use rustix::process::{chdir, fchdir, pivot_root};
 use rustix::thread::UnshareFlags;
 use serde::{Deserialize, Serialize};
 
-use super::Overlay;
 use super::connection::Connection;
-use super::dump::dump;
-use super::restore::restore;
+use super::engine_layers::{self, within};
+use super::mount_points::{self, Mount, MountPoints, failed};
+use super::store::{Ground, Holder, Store, if_there};
+use super::{Overlay, STORE_AT};
 use crate::wire::{MOUNTED_AT, ROOTS_AT};
 use crate::{files, mounts};
 
-/// Where the helper container mounts the volume of its worker's roots.
-pub const ROOTS: &str = "/roots";
+/// Without `volatile`, each switch would sync the whole disk. With any of the others, an upper directory would refer to
+/// files outside itself, and could not move to another host.
+const OPTIONS: &str = "volatile,index=off,metacopy=off,redirect_dir=off";
 
 /// A new container, in which no command has run.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct RootOrder {
-    /// The container's name.
+    /// The container's id, which becomes that of its holder.
     pub container: String,
     /// The process id of its supervisor on the host.
     pub pid: i32,
@@ -44,137 +45,210 @@ pub struct RootOrder {
     pub identity: (u64, u64),
     /// The root that the Engine has given it.
     pub overlay: Overlay,
+    /// The paths at which it was created with volumes and in-memory directories.
+    pub mount_points: Vec<PathBuf>,
+    /// Its image.
+    pub ground: Ground,
+    /// The top layer of its first root. `None` gives it only the files of its image.
+    pub layer: Option<String>,
 }
 
-/// The worker's handle to the roots of one container. All methods block. After an error, no command may run in the
-/// container.
+#[derive(Serialize, Deserialize)]
+enum Request {
+    Reset,
+    Switch(Option<String>),
+    Leave,
+}
+
+/// The directories that a new root has got above its mount points, outermost first and without the leading `/`.
+pub type Parents = Vec<PathBuf>;
+
+/// The worker's handle to the roots of one container. All methods block, and need the supervisor to be the container's
+/// only process. After an error, no command may run in the container.
 #[derive(Debug)]
 pub struct Root(pub(super) Connection);
 
 impl Root {
     /// Gives the container its first root. Call this once, before anything else.
-    pub fn open(&mut self, order: &RootOrder) -> io::Result<()> {
+    pub fn open(&mut self, order: &RootOrder) -> io::Result<Parents> {
         self.0.send(order)?;
         self.0.answer()
     }
 
-    /// Gives the container a root that equals its first one, and starts to delete what was written to the last
-    /// one. The supervisor must be the container's only process.
-    pub fn switch(&mut self) -> io::Result<()> {
-        self.0.send(&())?;
-        self.0.answer()
+    /// Gives the container a new root on the same layers, and starts to delete what was written to the last one.
+    pub fn reset(&mut self) -> io::Result<Parents> {
+        self.ask(&Request::Reset)
     }
 
-    /// The upper directory of a container's root, as the helper sees it. It stays after the container has stopped.
-    pub fn upper_of(container: &str) -> PathBuf {
-        Path::new(ROOTS).join(container).join("upper")
+    /// Like [`reset`](Self::reset), but on another layer, which must rest on the container's image.
+    pub fn switch(&mut self, layer: Option<String>) -> io::Result<Parents> {
+        self.ask(&Request::Switch(layer))
+    }
+
+    /// Takes the container off its [frozen](super::LayerStore::freeze) files, and writes those to the disk. Fails if
+    /// the disk has had an error since the container's first root. Only [`switch`](Self::switch) may follow.
+    pub fn leave(&mut self) -> io::Result<()> {
+        self.ask(&Request::Leave).map(drop)
+    }
+
+    fn ask(&mut self, request: &Request) -> io::Result<Parents> {
+        self.0.send(request)?;
+        self.0.answer()
     }
 }
 
 /// Serves one [`Root`]. Most of the work is done while a step runs, so that the worker waits only for the switch.
 pub(super) fn serve(mut worker: Connection) -> io::Result<()> {
-    let container = match Container::open(&worker.receive()?) {
+    let order: RootOrder = worker.receive()?;
+    let mut container = match Container::open(&order) {
         Ok(container) => container,
         Err(error) => return worker.reply(Err::<(), _>(error)),
     };
-    let mut work = ["work0", "work1"];
-    let mut next = container.mount_next(work[0]);
+    let mut request = Request::Switch(order.layer);
     loop {
-        let busy = lock(&container.directory)?;
-        worker.reply(next.and_then(|root| container.switch_to(root)))?;
-        work.reverse();
-        next = remove(&container.directory, "old").and_then(|()| container.mount_next(work[0]));
+        let busy = container.holder.lock()?;
+        let mut released = [None, None];
+        let parents = match &request {
+            Request::Reset => container.reset(),
+            Request::Switch(layer) => container.rest_on(layer.as_deref()).and_then(|()| {
+                let parents = container.reset()?;
+                released = container.holder.advance()?;
+                Ok(parents)
+            }),
+            Request::Leave => container.leave().map(|()| Vec::new()),
+        };
+        let is_sound = parents.is_ok();
+        worker.reply(parents)?;
+        if !is_sound {
+            return Ok(());
+        }
+        // After an error here, the next request prepares its own root, and a listing collects the layers.
+        let _ = container.holder.delete("old");
+        if !matches!(request, Request::Leave) {
+            container.next = container.mount_next().ok();
+        }
+        let _ = released.iter().try_for_each(|stack| container.holder.store.collect(stack.as_ref()));
         drop(busy);
-        worker.receive::<()>()?;
+        request = worker.receive()?;
     }
 }
 
 struct Container {
     own_namespace: File,
     namespace: File,
-    directory: PathBuf,
-    /// The overlay's options, without its upper and work directory.
-    options: String,
-    /// A dump of the Engine's upper directory, which has little more than mount points. Each root starts with a copy.
-    first_files: Vec<u8>,
+    holder: Holder,
+    /// A sync reports the errors that its file system has had since this was opened.
+    disk: File,
+    /// How many layers the Engine's overlay has.
+    engines_layers: usize,
+    /// The topmost of them, if it is no layer of the image.
+    init: Option<PathBuf>,
+    /// The layers of the store, lowest first.
+    layers: Vec<String>,
     /// The owner, mode and time of `/`.
     top: Metadata,
-    /// The mounts that sit directly on the root, such as `/proc` and volumes, with their original mount points. A step
-    /// can rename a directory above a mount, so they are held by descriptors.
-    mounts: Vec<(OwnedFd, PathBuf)>,
+    mounts: Vec<Mount>,
+    /// The work directory of the next root, and that of the current one.
+    work: [&'static str; 2],
+    /// A root that is not attached anywhere yet.
+    next: Option<(OwnedFd, MountPoints)>,
 }
 
 impl Container {
     fn open(order: &RootOrder) -> io::Result<Self> {
-        let RootOrder { container, pid, overlay, .. } = order;
-        overlay.check_rights()?;
-        let top = fs::metadata(&overlay.upper)?;
-        // An overlay that spans file systems shows other device or inode numbers than a new container's.
-        if top.dev() != fs::metadata(ROOTS)?.dev() {
-            return Err(io::Error::other("the Engine keeps its volumes and its layers on different file systems"));
-        }
         #[expect(deprecated, reason = "`unshare` is unsound only for the table of descriptors, which stays shared")]
         rustix::thread::unshare(UnshareFlags::FS)?;
         let own_namespace = File::open("/proc/thread-self/ns/mnt")?;
-        let process = PathBuf::from(format!("/proc/{pid}"));
+        let process = PathBuf::from(format!("/proc/{}", order.pid));
         let namespace = File::open(process.join("ns/mnt"))?;
         let all = mounts::of(&process)?;
         let mounts = within(&namespace, &own_namespace, || take_mounts(order, &all))?;
+        let (top, lower) = engine_layers::open(&order.overlay, &process, &own_namespace)?;
 
-        let directory = Path::new(ROOTS).join(container);
-        remove_all_of(container)?;
-        // A step can make setuid programs, so no other user of the host may get to its files.
-        DirBuilder::new().mode(0o700).create(&directory)?;
-        for name in ["upper", "work0", "work1", "mount"] {
-            fs::create_dir(directory.join(name))?;
+        let disk = File::open(STORE_AT)?;
+        // An overlay that spans file systems shows other device or inode numbers than a new container's.
+        if top.dev() != disk.metadata()?.dev() {
+            return Err(io::Error::other("the Engine keeps its volumes and its layers on different file systems"));
         }
-        let mut lower = Vec::new();
-        for (index, layer) in overlay.lower.iter().enumerate() {
-            let name = format!("l{index}");
-            symlink(layer, directory.join(&name))?;
-            lower.push(name);
+        let holder = Holder::at(&Store(STORE_AT.into()), &order.container)?;
+        let _busy = holder.create(&order.ground)?;
+        let work = ["work0", "work1"];
+        for name in work.into_iter().chain(["mount"]) {
+            fs::create_dir(holder.path(name))?;
         }
-        // Without `volatile`, each switch would sync the whole disk. Nothing relies on these files after a reboot.
-        let own = [format!("lowerdir={}", lower.join(":")), "volatile".to_owned()];
-        let options = [&own[..], &overlay.features].concat().join(",");
-        let mut first_files = Vec::new();
-        dump(&overlay.upper, &mut first_files)?;
-        Ok(Self { own_namespace, namespace, directory, options, first_files, top, mounts })
+        for (index, layer) in lower.iter().enumerate() {
+            symlink(layer, holder.path(&format!("e{index}")))?;
+        }
+        let engines_layers = lower.len();
+        let init = lower.into_iter().next().filter(|_| engines_layers > order.ground.base.layers);
+        let layers = Vec::new();
+        Ok(Self { own_namespace, namespace, holder, disk, engines_layers, init, layers, top, mounts, work, next: None })
     }
 
-    fn switch_to(&self, root: OwnedFd) -> io::Result<()> {
-        within(&self.namespace, &self.own_namespace, || self.pivot_to(root))?;
-        fs::rename(self.directory.join("upper"), self.directory.join("old"))?;
-        fs::rename(self.directory.join("next"), self.directory.join("upper"))
+    /// Makes `layer` the top layer of the next root.
+    fn rest_on(&mut self, layer: Option<&str>) -> io::Result<()> {
+        let layers = self.holder.hold_next(layer)?;
+        if layers != self.layers {
+            self.next = None;
+        }
+        for (index, id) in layers.iter().enumerate().filter(|(index, id)| self.layers.get(*index) != Some(id)) {
+            let link = self.holder.path(&format!("s{index}"));
+            if_there(fs::remove_file(&link))?;
+            symlink(self.holder.store.files(id)?, link)?;
+        }
+        self.layers = layers;
+        Ok(())
     }
 
-    /// Returns a new root that is not attached anywhere. No overlay may be using the directory `work`.
-    fn mount_next(&self, work: &str) -> io::Result<OwnedFd> {
-        chdir(&self.directory)?;
+    fn reset(&mut self) -> io::Result<Parents> {
+        let (root, points) = self.next.take().map_or_else(|| self.mount_next(), Ok)?;
+        within(&self.namespace, &self.own_namespace, || self.pivot_to(root, &points.paths))?;
+        self.work.reverse();
+        if_there(fs::rename(self.holder.upper(), self.holder.path("old")))?;
+        fs::rename(self.holder.path("next"), self.holder.upper()).map(|()| points.parents)
+    }
+
+    fn leave(&mut self) -> io::Result<()> {
+        self.reset()?;
+        // Delete the original of a copied layer first, so that it is not written in vain.
+        self.holder.delete("old")?;
+        rustix::fs::syncfs(&self.disk).or_else(|error| self.holder.store.spoil_holders().and(Err(error.into())))
+    }
+
+    fn mount_next(&self) -> io::Result<(OwnedFd, MountPoints)> {
+        let [work, _] = self.work;
+        chdir(&self.holder.directory)?;
         // The kernel refuses a work directory that a volatile overlay has left.
         files::empty(files::open_dir(CWD, work)?).map_err(io::Error::other)?;
+        self.holder.delete("next")?;
         fs::create_dir("next")?;
-        restore(Path::new("next"), &self.first_files[..])?;
         let upper = File::open("next")?;
         fchown(&upper, Some(self.top.uid()), Some(self.top.gid()))?;
         upper.set_permissions(self.top.permissions())?;
-        upper.set_times(FileTimes::new().set_modified(self.top.modified()?))?;
 
-        let options = CString::new(format!("{},upperdir=next,workdir={work}", self.options))?;
+        let ours = (0..self.layers.len()).rev().map(|index| format!("s{index}"));
+        let lower: Vec<_> = ours.chain((0..self.engines_layers).map(|index| format!("e{index}"))).collect();
+        let options = CString::new(format!("lowerdir={},upperdir=next,workdir={work},{OPTIONS}", lower.join(":")))?;
         // `fsconfig` would need no mount point, but before Linux 6.8 it takes at most 256 bytes of layers.
         mount("overlay", "mount", "overlay", MountFlags::empty(), options.as_c_str())
             .map_err(failed("mounting a volatile overlay, which needs Linux 5.10"))?;
         let root = mounts::clone(Path::new("mount"));
         unmount("mount", UnmountFlags::DETACH)?;
-        root
+        let root = root?;
+        if let Some(init) = self.init.as_ref().filter(|_| !self.layers.is_empty()) {
+            mount_points::restore_init(&root, init)?;
+        }
+        let points = mount_points::create(&root, &self.mounts)?;
+        File::from(files::open_dir(&root, ".")?).set_times(FileTimes::new().set_modified(self.top.modified()?))?;
+        Ok((root, points))
     }
 
     /// Makes `root` the root of this thread's namespace. The kernel moves the supervisor along.
-    fn pivot_to(&self, root: OwnedFd) -> io::Result<()> {
+    fn pivot_to(&self, root: OwnedFd, points: &[PathBuf]) -> io::Result<()> {
         mounts::attach(&root, Path::new("/"))?;
-        for (mount, at) in &self.mounts {
+        for (Mount { tree, at, .. }, point) in self.mounts.iter().zip(points) {
             let both = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH;
-            move_mount(mount, "", open_in(&root, at)?, "", both).map_err(failed(at.display()))?;
+            move_mount(tree, "", mount_points::open(&root, point)?, "", both).map_err(failed(at.display()))?;
         }
         fchdir(root)?;
         // This leaves the old root on top of the new one.
@@ -183,9 +257,9 @@ impl Container {
     }
 }
 
-/// Checks that this thread is in the right container, takes the volume of roots away from it, and opens the mounts
-/// that sit on its root.
-fn take_mounts(order: &RootOrder, all: &[mounts::Mount]) -> io::Result<Vec<(OwnedFd, PathBuf)>> {
+/// Checks that this thread is in the right container, takes the store's volume away from it, and opens the mounts that
+/// sit on its root.
+fn take_mounts(order: &RootOrder, all: &[mounts::Mount]) -> io::Result<Vec<Mount>> {
     let found = fs::metadata(MOUNTED_AT)?;
     if (found.dev(), found.ino()) != order.identity {
         return Err(io::Error::other("the container has ended"));
@@ -193,46 +267,16 @@ fn take_mounts(order: &RootOrder, all: &[mounts::Mount]) -> io::Result<Vec<(Owne
     unmount(ROOTS_AT, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW).map_err(failed(ROOTS_AT))?;
     let top = all.iter().rfind(|mount| mount.at == Path::new("/")).ok_or(io::ErrorKind::NotFound)?;
     let root = files::open_dir(CWD, "/")?;
-    let on_root = all.iter().filter(|mount| mount.parent == top.id);
-    on_root.map(|mount| Ok((open_in(&root, &mount.at)?, mount.at.clone()))).collect()
-}
-
-/// Runs `work` in a container's mount namespace. There, every path belongs to the container.
-fn within<T>(namespace: &File, own: &File, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-    mounts::enter(namespace)?;
-    let result = work();
-    mounts::enter(own).and(result)
-}
-
-/// Finds a mount point without following links, and without opening the file.
-fn open_in(root: impl AsFd, path: &Path) -> io::Result<OwnedFd> {
-    let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_SYMLINKS;
-    openat2(root, path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), resolve).map_err(failed(path.display()))
-}
-
-fn failed(what: impl std::fmt::Display) -> impl Fn(rustix::io::Errno) -> io::Error {
-    move |error| io::Error::new(error.kind(), format!("{what}: {error}"))
-}
-
-pub(super) fn list() -> io::Result<Vec<String>> {
-    fs::read_dir(ROOTS)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
-}
-
-/// Deletes all that a container has in the volume.
-pub(super) fn remove_all_of(container: &str) -> io::Result<()> {
-    match lock(&Path::new(ROOTS).join(container)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        locked => locked.and_then(|_busy| remove(Path::new(ROOTS), container)),
+    let identify = |file: &OwnedFd| fstat(file).ok().map(|about| (about.st_dev, about.st_ino));
+    // The mount table has the paths as the image's links have resolved them, but a step may change those links.
+    let leads_to = |path: &PathBuf| identify(&mount_points::follow(&root, path).ok()?);
+    let mut asked_for: Vec<_> = order.mount_points.iter().map(|path| (path, leads_to(path))).collect();
+    let mut mounts = Vec::new();
+    for mount in all.iter().filter(|mount| mount.parent == top.id) {
+        let tree = mount_points::open(&root, &mount.at)?;
+        let index = asked_for.iter().position(|(_, found)| found.is_some() && *found == identify(&tree));
+        let at = index.map_or(&mount.at, |index| asked_for.swap_remove(index).0).clone();
+        mounts.push(Mount { tree, at, is_asked_for: index.is_some() });
     }
-}
-
-/// Waits until no other thread is working in a container's directory.
-fn lock(directory: &Path) -> io::Result<File> {
-    let directory = File::open(directory)?;
-    directory.lock().map(|()| directory)
-}
-
-/// Deletes a tree of any depth, if it exists.
-fn remove(directory: &Path, name: &str) -> io::Result<()> {
-    files::remove(files::open_dir(CWD, directory)?, &CString::new(name)?).map_err(io::Error::other)
+    Ok(mounts)
 }

@@ -25,8 +25,7 @@ const NETWORKS: [(&str, &str); 2] = [("none", "none"), ("bridge", "default")];
 pub(super) const WITHOUT_NETWORK: &str = "`DOCKER_BUILDKIT=1 docker build --no-cache --network none`";
 const WITH_NETWORK: &str = "`DOCKER_BUILDKIT=1 docker build --no-cache`, with its default network";
 
-const TEN_CONTAINERS: &str = "A snapshot ends its container. So for each step, the Docker Engine starts and ends a \
-    container, and loads a placeholder layer. Longshore also flushes each snapshot to disk";
+const TEN_SYNCS: &str = "Longshore flushes each snapshot to disk, and starts and ends a container for the run";
 
 /// The chain benchmark. `K` selects whether the steps have cache keys.
 pub(crate) struct Chain<K> {
@@ -82,7 +81,7 @@ impl Keys for Keyed {
             unit: "s",
             baseline: WITHOUT_NETWORK,
             goal: Goal::RatioAtMost(0.35),
-            limit: Some(TEN_CONTAINERS),
+            limit: Some(TEN_SYNCS),
         },
         Figure {
             name: "chain10-keys-bridge",
@@ -90,7 +89,7 @@ impl Keys for Keyed {
             unit: "s",
             baseline: WITH_NETWORK,
             goal: Goal::RatioAtMost(0.35),
-            limit: Some(TEN_CONTAINERS),
+            limit: Some(TEN_SYNCS),
         },
     ];
     const KEYED: bool = true;

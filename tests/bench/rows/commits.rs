@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use longshore_core::view::RunView;
+use longshore_protocol::RunId;
 use longshore_tests::Fleet;
 
 use crate::celery::{self, Celery};
@@ -30,13 +31,8 @@ impl Row for Commits {
         title: "throughput of steps that each commit a snapshot, on 4 slots",
         unit: "steps/s",
         baseline: "Celery with 4 processes that use the Docker SDK",
-        goal: Goal::RatioAtLeast(2.5),
-        limit: Some(
-            "With both Longshore and the baseline, the Docker Engine has to start and commit a container for every \
-             step. On the reference machine the Engine can do at most 15 starts or 32 commits a second, which allows \
-             about 10 steps a second (docs/internals/decisions/engine.md). Longshore can save only the time that the \
-             baseline spends on creating a network namespace and removing the container",
-        ),
+        goal: Goal::RatioAtLeast(8.0),
+        limit: Some("Each run starts a container for each slot, and Longshore flushes each snapshot to disk"),
     }];
 
     async fn set_up(testbed: &Testbed) -> Result<Self> {
@@ -47,8 +43,9 @@ impl Row for Commits {
 
     async fn ours(&mut self) -> Result<Vec<f64>> {
         let mut text = format!("name: commits\ndefaults: {{image: \"{IMAGE}\"}}\nsteps:\n");
+        let salt = RunId::new();
         for n in 1..=STEPS {
-            let _ = writeln!(text, "  - {{name: s{n}, snapshot: always, run: echo {n} > /state}}");
+            let _ = writeln!(text, "  - {{name: s{n}, cache: {{key: {salt}-{n}}}, run: echo {n} > /state}}");
         }
         let ran = client::run(&self.fleet, &text).await?;
         self.last = Some(ran.view);
@@ -62,7 +59,8 @@ impl Row for Commits {
     fn settings(&self) -> String {
         format!(
             "Each task creates and starts a container without a network, waits for it to exit, reads its logs, commits \
-             it and removes it. {} Each process prefetches 1 task.",
+             it and removes it. {} Each process prefetches 1 task. Longshore's steps have new cache keys, so each keeps \
+             its files as a layer of the worker's own, which is no image.",
             celery::SETTINGS
         )
     }

@@ -1,7 +1,7 @@
 //! Measures how long a child waits for its parent's snapshot, and how that time grows with the parent's files.
 
 use longshore_tests::Fleet;
-use longshore_tests::engine::LOCAL;
+use longshore_tests::engine::remove_images;
 use serde_json::json;
 use uuid::Uuid;
 
@@ -104,7 +104,7 @@ impl<const CONTAINERD: bool> Snapshot<CONTAINERD> {
 
         let snapshot = client::last_attempt(&view.steps[0])?.snapshot.as_ref();
         let snapshot = snapshot.ok_or_else(|| Failure::new("the parent has no snapshot"))?;
-        self.testbed.docker_output(&["rmi", "--force", &format!("{snapshot}{LOCAL}")]).await?;
+        remove_images(&self.testbed.engine, &[snapshot.as_str()]);
         Ok(gaps_ms(&[parent, child])?[0])
     }
 

@@ -91,7 +91,7 @@ impl Row for Start {
             network: Network::None,
             shape: Shape::default(),
             hosts: Vec::new(),
-            for_resets: false,
+            wants_root: false,
             tenant: "default".to_owned(),
         };
         engine.create(&spec).await?;

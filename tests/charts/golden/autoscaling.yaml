@@ -76,7 +76,7 @@ spec:
         - name: LONGSHORE_LOG_FORMAT
           value: json
         - name: LONGSHORE_SNAPSHOTS
-          value: commit
+          value: auto
         ports:
         - name: metrics
           containerPort: 9464
@@ -223,7 +223,7 @@ spec:
         - name: LONGSHORE_LOG_FORMAT
           value: json
         - name: LONGSHORE_SNAPSHOTS
-          value: commit
+          value: auto
         ports:
         - name: metrics
           containerPort: 9464
@@ -380,7 +380,7 @@ spec:
         - name: LONGSHORE_LOG_FORMAT
           value: json
         - name: LONGSHORE_SNAPSHOTS
-          value: commit
+          value: auto
         ports:
         - name: metrics
           containerPort: 9464

@@ -76,7 +76,7 @@ spec:
         - name: LONGSHORE_LOG_FORMAT
           value: json
         - name: LONGSHORE_SNAPSHOTS
-          value: commit
+          value: auto
         - name: DOCKER_CONFIG
           value: /etc/longshore/docker
         ports:

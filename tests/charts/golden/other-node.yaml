@@ -75,7 +75,7 @@ spec:
         - name: LONGSHORE_LOG_FORMAT
           value: json
         - name: LONGSHORE_SNAPSHOTS
-          value: commit
+          value: auto
         - name: LONGSHORE_DISK_HIGH
           value: '80'
         ports:

@@ -76,7 +76,7 @@ spec:
         - name: LONGSHORE_LOG_FORMAT
           value: json
         - name: LONGSHORE_SNAPSHOTS
-          value: commit
+          value: auto
         ports:
         - name: metrics
           containerPort: 9464
@@ -225,7 +225,7 @@ spec:
         - name: LONGSHORE_LOG_FORMAT
           value: json
         - name: LONGSHORE_SNAPSHOTS
-          value: commit
+          value: auto
         ports:
         - name: metrics
           containerPort: 9464
@@ -377,7 +377,7 @@ spec:
         - name: LONGSHORE_LOG_FORMAT
           value: json
         - name: LONGSHORE_SNAPSHOTS
-          value: commit
+          value: auto
         ports:
         - name: metrics
           containerPort: 9464

@@ -84,7 +84,7 @@ spec:
         - name: LONGSHORE_LOG_FORMAT
           value: json
         - name: LONGSHORE_SNAPSHOTS
-          value: commit
+          value: auto
         - name: SSL_CERT_FILE
           value: /etc/longshore-ca/ca.crt
         - name: SSL_CERT_DIR

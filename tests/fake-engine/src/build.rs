@@ -77,7 +77,7 @@ impl Images for FakeEngine {
                 image: state.described(id),
                 layers,
                 config: config.to_string().into(),
-                exchanged_above: None,
+                ordinary_base: None,
             }
         }))
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use longshore_engine::{ContainerSpec, EngineError, Provided, Reset};
+use longshore_engine::{Committed, ContainerSpec, EngineError, Provided, Reset};
 use longshore_protocol::reuse::ContainerUse;
 use parking_lot::{Mutex, MutexGuard};
 
@@ -27,6 +27,8 @@ pub(crate) struct Container {
     at_start: Files,
     /// Whether [`Container::reset`] works. It does not after an adoption.
     pub(crate) is_resettable: bool,
+    /// Set from the container's snapshot until it gets other files.
+    pub(crate) sealed: Option<Committed>,
     pub(crate) direct: bool,
     pub(crate) phase: Phase,
     /// The incarnation of its worker that created or adopted it.
@@ -72,11 +74,12 @@ impl Container {
         let at_start = files.clone();
         let files = Arc::new(Mutex::new(files));
         let container = Self {
-            is_resettable: spec.for_resets && !direct,
+            is_resettable: spec.wants_root && !direct,
             spec,
             base,
             files,
             at_start,
+            sealed: None,
             direct,
             phase: Phase::Idle,
             incarnation,
@@ -120,6 +123,16 @@ impl Container {
         }
     }
 
+    /// Notes that a snapshot has taken the files. Returns whether the container can go on with others.
+    pub(crate) fn seal(&mut self, committed: &Committed) -> bool {
+        self.sealed = Some(committed.clone());
+        let goes_on = self.is_resettable && !matches!(self.phase, Phase::Dead);
+        if goes_on {
+            self.phase = Phase::Unfit;
+        }
+        goes_on
+    }
+
     /// Gives the container the files that it was created with.
     pub(crate) fn reset(&mut self) -> Reset {
         self.phase = Phase::Unfit;
@@ -129,7 +142,9 @@ impl Container {
         }
         self.files().clone_from(&self.at_start);
         self.show_limits();
-        self.phase = Phase::Idle;
+        if self.sealed.is_none() {
+            self.phase = Phase::Idle;
+        }
         Reset::Ready
     }
 

@@ -7,7 +7,8 @@ use std::time::Duration;
 use longshore_engine::layers::DiskUsage;
 use longshore_engine::{
     Adopted, BootTime, Cleaned, CommandSpec, Commands, ContainerName, ContainerSpec, Containers, Created, EngineError,
-    EngineInfo, ExecMode, Extract, Extracted, Host, HostCache, Reset, Reuse, Running, StepFile, WorkerSetup,
+    EngineInfo, ExecMode, Extract, Extracted, Host, HostCache, Reset, Reuse, Running, SnapshotForm, StepFile,
+    WorkerSetup,
 };
 use longshore_protocol::job::Resources;
 use longshore_protocol::output::Offsets;
@@ -350,7 +351,8 @@ impl Reuse for FakeEngine {
         }
         container.clean();
         let filled = container.filled_volume().map(|path| format!("its image has files in the VOLUME /{path}"));
-        if let Some(because) = fault.or(filled) {
+        let sealed = container.sealed.as_ref().map(|_| "a snapshot has taken its files".to_owned());
+        if let Some(because) = fault.or(filled).or(sealed) {
             container.phase = Phase::Unfit;
             return Ok(Cleaned::Unfit { because });
         }
@@ -365,6 +367,23 @@ impl Reuse for FakeEngine {
             return Err(conflict("reset", format!("a command runs in {name}")));
         }
         Ok(container.reset())
+    }
+
+    async fn switch(
+        &self,
+        name: &ContainerName,
+        image: &str,
+        _: SnapshotForm,
+        _: Option<&str>,
+    ) -> Result<bool, EngineError> {
+        let mut state = self.enter("switch").await?;
+        let image = state.image(image).cloned();
+        let container = state.supervised(name, "switch")?;
+        let Some(image) = image.filter(|it| it.layers.first() == container.base.layers.first()) else {
+            return Ok(false);
+        };
+        *container = Container::new(container.spec.clone(), image, false, container.incarnation);
+        Ok(true)
     }
 
     async fn ping(&self, name: &ContainerName) -> Result<(), EngineError> {

@@ -30,7 +30,7 @@ impl Snapshots for FakeEngine {
 
     fn expect_snapshot(&self, _: &ContainerName) {}
 
-    /// Commits the container, and ends it as an exchange does.
+    /// Commits the container, and takes its files away.
     async fn seal(
         &self,
         name: &ContainerName,
@@ -38,14 +38,18 @@ impl Snapshots for FakeEngine {
         _: SnapshotForm,
         _: &Path,
     ) -> Result<Committed, EngineError> {
-        if self.lock().containers.get(name).is_some_and(|container| container.spec.for_resets && !container.direct) {
-            let reason = format!("{name} was created for resets");
-            return Err(EngineError::Refused { operation: "commit", status: 400, reason });
+        let sealed = self.lock().containers.get(name).and_then(|container| container.sealed.clone());
+        let committed = match sealed {
+            Some(committed) if self.lock().tags.contains_key(snapshot.as_str()) => committed,
+            _ => self.commit(name, snapshot).await?,
+        };
+        if !self.lock().container(name)?.seal(&committed) {
+            self.kill(name);
         }
-        self.commit(name, snapshot).await.inspect(|_| self.kill(name))
+        Ok(committed)
     }
 
-    fn make_ordinary(&self, _: &SnapshotId, _: &Path) -> impl Future<Output = Result<(), EngineError>> {
+    fn ensure_form(&self, _: &SnapshotId, _: SnapshotForm, _: &Path) -> impl Future<Output = Result<(), EngineError>> {
         std::future::ready(Ok(()))
     }
 
@@ -106,8 +110,8 @@ impl Layers for FakeEngine {
         std::future::ready(Ok(None))
     }
 
-    fn origins(&self, _: &Layered) -> impl Future<Output = Result<Vec<Digest>, EngineError>> {
-        std::future::ready(Ok(Vec::new()))
+    fn origins<'a>(&self, _: &'a Layered) -> &'a [Digest] {
+        &[]
     }
 
     fn find_copies(&self, _: &[Digest]) -> impl Future<Output = Result<Vec<Digest>, EngineError>> {

@@ -28,7 +28,8 @@ pub(super) async fn in_a_step() -> String {
     let evidence = scenario.finish("built and ran an image that no host has".to_owned()).await;
     for engine in engines {
         assert!(images(engine, "tools").is_empty(), "the step reached its host's Engine");
-        assert_eq!(docker(engine, &["volume", "ls", "--quiet"]), "", "the service left its volume");
+        let volumes = docker(engine, &["volume", "ls", "--quiet"]);
+        assert!(volumes.lines().all(|it| it == "longshore-layers"), "the service left its volume: {volumes}");
     }
     evidence
 }

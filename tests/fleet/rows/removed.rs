@@ -1,10 +1,10 @@
 //! Somebody removes a layer, a blob or an image while a run needs it.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use longshore_core::view::RunOutcome;
 use longshore_protocol::RunId;
-use longshore_tests::engine::{docker, image_of, images};
+use longshore_tests::engine::{self, has_image, images, remove_images};
 use longshore_tests::fan_out::{BUSYBOX, FanOut, nothing_ran_twice, starts_by_worker};
 use longshore_tests::gate::GATE;
 use longshore_tests::proxy::{Direction, Fault};
@@ -187,7 +187,8 @@ fn remove_largest_blob(scenario: &Scenario) {
 }
 
 fn remove_image(engine: &str, image: &str) {
-    docker(engine, &["image", "rm", "--force", &image_of(engine, image)]);
+    assert!(has_image(engine, image), "{image}");
+    remove_images(engine, &[image]);
 }
 
 /// Deletes an image's top layer directly from disk, so that the Docker Engine still lists the image.
@@ -196,8 +197,7 @@ fn remove_top_layer(engine: &str, image: &str) {
 }
 
 fn top_layer(engine: &str, image: &str) -> PathBuf {
-    let files =
-        docker(engine, &["image", "inspect", "--format", "{{.GraphDriver.Data.UpperDir}}", &image_of(engine, image)]);
-    let layer = Path::new(&files).parent().filter(|layer| layer.starts_with(services::dir()));
+    let files = engine::top_layer(engine, image);
+    let layer = files.parent().filter(|layer| layer.starts_with(services::dir()));
     layer.expect("a layer of this suite's Engine").to_owned()
 }

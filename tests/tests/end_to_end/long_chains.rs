@@ -81,7 +81,7 @@ async fn a_chain_that_is_committed_at_every_step_has_at_most_a_hundred_layers() 
 
 #[tokio::test]
 #[ignore = "long: a chain of more than a hundred steps"]
-async fn a_chain_of_exchanges_continues_beyond_the_layers_that_the_engine_can_mount() {
+async fn a_chain_of_own_layers_continues_beyond_the_layers_that_the_engine_can_mount() {
     const STEPS: usize = 130;
     let fleet = Fleet::new().worker("one", 2).start().await;
     let run = fleet.submit(&chain(STEPS, "auto, fresh: true")).await;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use longshore_core::view::{RunOutcome, RunView, StepView};
 use longshore_protocol::{ExecutionId, Outcome};
-use longshore_tests::engine::{docker, image_of, images, try_docker};
+use longshore_tests::engine::{docker, remove_images, snapshots};
 use longshore_tests::wait::poll;
 use longshore_tests::{Fleet, Run};
 
@@ -161,7 +161,7 @@ steps:
     run.until("the parent is committed", |view| step(view, "parent").outcome.is_some()).await;
     let engine = fleet.engine_of("one");
     let snapshot = run.step("parent").await.attempts[0].snapshot.clone().expect("a fork needs a commit");
-    assert!(try_docker(engine, &["image", "rm", "--force", &image_of(engine, snapshot.as_str())]).status.success());
+    remove_images(engine, &[snapshot.as_str()]);
     docker(engine, &["exec", &run.container("holds").await, "touch", "/go"]);
 
     let view = run.settles(RunOutcome::Passed).await;
@@ -232,10 +232,10 @@ steps:
         assert_eq!(fleet.run(run).log(&format!("child[n={n}]")).await, "parent\n", "{view:#?}");
     }
     let engine = fleet.engine_of("one").to_owned();
-    let repository = format!("longshore/{}", worker.as_str().to_ascii_lowercase());
+    let repository = format!("longshore/{}:", worker.as_str().to_ascii_lowercase());
     // Workers remove snapshots in the background, and no event announces it.
-    let removed = poll(Duration::from_millis(100), || async { images(&engine, &repository).is_empty() }).await;
-    assert!(removed, "{:?}", images(&engine, &repository));
+    let removed = poll(Duration::from_millis(100), || async { snapshots(&engine, &repository).is_empty() }).await;
+    assert!(removed, "{:?}", snapshots(&engine, &repository));
     fleet.check_and_stop().await;
 }
 

@@ -17,8 +17,6 @@ pub(super) struct Findings {
     pub(super) subject: Subject,
     pub(super) has_ipv6: bool,
     pub(super) lowers_oom_score: bool,
-    /// The directory of the Engine's layers, once the trial of an exchange has passed.
-    pub(super) exchanges_in: Option<PathBuf>,
 }
 
 /// Identifies the Engine, the boot and the Longshore version for which saved test results are valid. If the results

@@ -12,8 +12,7 @@
 //! 8. [`lifecycle`] creates and destroys the containers of steps with all of these, [`setup`] prepares the Engine for a
 //!    worker and saves its [`findings`], [`traces`] finds what workers have left here, and [`recovery`] removes what a
 //!    power cut may have damaged;
-//! 9. [`exchange`] makes snapshots without copying files, [`switched`] copies those of a container that is reset between
-//!    steps, and [`shells`] runs the commands of debug sessions;
+//! 9. [`stacks`] makes snapshots without copying files, and [`shells`] runs the commands of debug sessions;
 //! 10. [`engine`] implements the traits with them.
 
 mod api;
@@ -21,7 +20,6 @@ mod build;
 mod containers;
 mod direct;
 mod engine;
-mod exchange;
 mod findings;
 mod images;
 mod layers;
@@ -35,13 +33,13 @@ mod services;
 mod setup;
 mod shells;
 mod snapshots;
+mod stacks;
 mod supervised;
-mod switched;
 mod traces;
 mod volumes;
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use longshore_engine::EngineError;
@@ -87,14 +85,24 @@ impl DockerEngine {
         traces::remove_dead(&self.parts, is_dead).await
     }
 
-    /// Tries whether snapshots can keep a container's upper directory. The error says why they are committed instead.
-    /// Call this after [`Host::begin`](longshore_engine::Host::begin).
-    pub async fn try_exchange(&self) -> Result<(), String> {
-        Box::pin(exchange::verdict(&self.parts)).await.map_err(|error| error.to_string())?.map(drop)
+    /// Lets this client reach the snapshots in the store of layers without a worker, or after its worker has ended. That
+    /// may start a helper container in the name of `worker`, which gets its files in `dir`. Call
+    /// [`close_store`](Self::close_store) afterwards.
+    pub fn open_store(&self, worker: &WorkerId, dir: &Path) {
+        self.parts.api.set_worker(worker);
+        self.parts.supervisors.open_store(dir);
     }
 
-    /// Tries whether a container can be reset for the next sibling. The error says why not.
-    pub async fn try_reset(&self) -> Result<(), String> {
+    /// Removes the helper container that [`open_store`](Self::open_store) has allowed.
+    pub async fn close_store(&self) {
+        Box::pin(self.parts.supervisors.close_store()).await;
+    }
+
+    /// Tries whether containers can get roots of the worker's own, which resets and fast snapshots need. The error
+    /// says why not. Call this after [`Host::begin`](longshore_engine::Host::begin).
+    pub async fn try_roots(&self) -> Result<(), String> {
+        // The trial creates the store. A listing must first see that an earlier one is gone, and untag its images.
+        Box::pin(self.parts.snapshots.inventory()).await.map_err(|error| error.to_string())?;
         Box::pin(self.parts.supervisors.try_reset()).await
     }
 
@@ -105,7 +113,7 @@ impl DockerEngine {
 
     /// Returns the given workers that still have a container or a snapshot on this Engine.
     pub async fn have_left(&self, workers: Vec<WorkerId>) -> Result<BTreeSet<WorkerId>, EngineError> {
-        traces::have_left(&self.parts.api, workers).await
+        traces::have_left(&self.parts, workers).await
     }
 }
 

@@ -7,7 +7,6 @@ use std::sync::{Arc, OnceLock};
 use longshore_engine::locks::Locks;
 use longshore_protocol::SnapshotId;
 use tokio::sync::Mutex;
-use tokio::time::Instant;
 
 use super::api::{Api, ProxyEnvironment};
 use super::build::Builds;
@@ -38,21 +37,8 @@ pub(super) struct Parts {
     pub(super) identity: OnceLock<String>,
     /// Set when the worker starts, and only if the Engine runs on another machine.
     pub(super) remote_recovery: OnceLock<RemoteRecovery>,
-    /// The last trial of an exchange. Locked during a trial, so that snapshots wait for its end.
-    pub(super) trial: Mutex<Option<Trial>>,
-    /// Held by the task that syncs the Engine's disk while steps run.
-    pub(super) syncing: Mutex<()>,
-    /// The snapshots whose exchanged layers are being copied.
+    /// The snapshots that are being copied into ordinary images.
     pub(super) copying: Locks<SnapshotId>,
-}
-
-/// Whether layers can be exchanged on an Engine.
-pub(super) struct Trial {
-    /// The Engine's [identity](super::api::identity_of), and when that was last checked.
-    pub(super) engine: String,
-    pub(super) at: Instant,
-    /// The directory of the Engine's layers, or why the trial has failed.
-    pub(super) verdict: Result<PathBuf, String>,
 }
 
 /// The state for recovering an Engine on another machine, which can lose power while the worker keeps running.
@@ -76,12 +62,11 @@ impl Parts {
             images,
             direct: Direct(api.clone()),
             namespaces: Namespaces::new(api.clone(), Arc::clone(&supervisors), Arc::clone(&ipv6)),
-            snapshots: Snapshots::new(api.clone()),
+            snapshots: Snapshots::new(api.clone(), Arc::clone(&supervisors)),
             next_load: NextLoad::default(),
             identity: OnceLock::new(),
             remote_recovery: OnceLock::new(),
-            trial: Mutex::default(),
-            syncing: Mutex::default(),
+
             copying: Locks::default(),
             storage: Storage::new(api.clone()),
             api,

@@ -111,7 +111,7 @@ async fn run(parts: &Parts, worker: WorkerId, refused: Option<String>) {
     if let Some((file, subject)) = shared.filter(|_| parts.namespaces.has_begun()) {
         let has_ipv6 = parts.ipv6.is_there();
         let lowers_oom_score = parts.supervisors.lowers_oom_score();
-        Findings { subject, has_ipv6, lowers_oom_score, exchanges_in: None }.write(file.to_owned()).await;
+        Findings { subject, has_ipv6, lowers_oom_score }.write(file.to_owned()).await;
     }
     use_supervisors(parts).await;
     if file.is_some() {

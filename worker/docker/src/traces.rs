@@ -10,8 +10,7 @@ use super::api::Api;
 use super::containers::{self, names_of};
 use super::images::{EMPTY_IMAGE, ensure_empty_image};
 use super::parts::Parts;
-use super::supervised::remove_dead_roots;
-use super::{recovery, snapshots};
+use super::recovery;
 
 /// The repository in which each worker tags the empty image, so that it can recognise its Engine later. The repository
 /// is not below `longshore/`, where snapshots are listed.
@@ -31,17 +30,17 @@ async fn is_marked(api: &Api, worker: &WorkerId) -> Result<bool, EngineError> {
 }
 
 /// Whether the Engine has this worker's marker tag, or one of its containers or snapshots.
-pub(super) async fn holds(api: &Api, worker: &WorkerId) -> Result<bool, EngineError> {
-    Ok(is_marked(api, worker).await? || !have_left(api, vec![worker.clone()]).await?.is_empty())
+pub(super) async fn holds(parts: &Parts, worker: &WorkerId) -> Result<bool, EngineError> {
+    Ok(is_marked(&parts.api, worker).await? || !have_left(parts, vec![worker.clone()]).await?.is_empty())
 }
 
 /// Returns the given workers that still have a container or a snapshot on this Engine.
-pub(super) async fn have_left(api: &Api, mut workers: Vec<WorkerId>) -> Result<BTreeSet<WorkerId>, EngineError> {
+pub(super) async fn have_left(parts: &Parts, mut workers: Vec<WorkerId>) -> Result<BTreeSet<WorkerId>, EngineError> {
     let mut found = BTreeSet::new();
     if workers.is_empty() {
         return Ok(found);
     }
-    let containers = containers(api).await?;
+    let containers = containers(&parts.api).await?;
     let has_container = |worker: &mut WorkerId| {
         let prefix = format!("longshore.{worker}.");
         containers.iter().any(|(name, _)| name.starts_with(&prefix))
@@ -50,7 +49,7 @@ pub(super) async fn have_left(api: &Api, mut workers: Vec<WorkerId>) -> Result<B
     if workers.is_empty() {
         return Ok(found);
     }
-    let snapshots = snapshots::list(api).await?;
+    let snapshots = Box::pin(parts.snapshots.list()).await?;
     let has_snapshot = |worker: &WorkerId| {
         // Convert the worker's id, because a repository name must be in lower case.
         let prefix = format!("longshore/{}:", worker.as_str().to_ascii_lowercase());
@@ -60,7 +59,7 @@ pub(super) async fn have_left(api: &Api, mut workers: Vec<WorkerId>) -> Result<B
     Ok(found)
 }
 
-/// Removes the helper containers, roots and unfinished snapshots of dead workers. The containers of their attempts are
+/// Removes the helper containers and unfinished snapshots of dead workers. The containers of their attempts are
 /// not removed here.
 pub(super) async fn remove_dead(parts: &Parts, is_dead: impl Fn(&WorkerId, bool) -> bool) -> Result<(), EngineError> {
     let mut workers = BTreeSet::new();
@@ -74,15 +73,13 @@ pub(super) async fn remove_dead(parts: &Parts, is_dead: impl Fn(&WorkerId, bool)
     for worker in workers {
         parts.snapshots.remove_unfinished(&worker).await?;
     }
-    // A volume that the Engine lets go is like a container that has ended.
-    remove_dead_roots(&parts.api, |worker| is_dead(worker, true)).await?;
     parts.snapshots.remove_drafts(|worker| is_dead(worker, false)).await?;
     recovery::settle(parts, |worker| is_dead(worker, false)).await
 }
 
 /// Extracts the worker's id from the name of a helper container: `longshore.<worker>.net.<n>`,
-/// `longshore.<worker>.flat.<fence>`, `longshore.<worker>.sync.<random>`, or `longshore.<worker>.` with `ipv6`, `view`,
-/// `route` or `mount`. Returns `None` for the containers of attempts, and for containers that are not Longshore's.
+/// `longshore.<worker>.flat.<fence>`, `longshore.<worker>.sync.<random>`, or `longshore.<worker>.` with `ipv6`, `route`,
+/// `mount`, or 0.4.0's `view`. Returns `None` for the containers of attempts, and for containers that are not Longshore's.
 fn owner_of_own(container: &str) -> Option<WorkerId> {
     let mut parts = container.strip_prefix("longshore.")?.split('.');
     let worker = parts.next()?;

@@ -126,8 +126,9 @@ pub struct ContainerSpec {
     /// The names of the container's services, which resolve to `127.0.0.1`. A container with services has its own
     /// network.
     pub hosts: Vec<String>,
-    /// Whether the container should be [resettable](Created::resettable). The first such container starts a helper.
-    pub for_resets: bool,
+    /// Whether the container should get a root of the worker's own, which makes it [resettable](Created::resettable) and
+    /// its snapshots fast. The first such container starts a helper.
+    pub wants_root: bool,
 }
 
 /// A command to be started.
@@ -267,8 +268,7 @@ impl CommandLease {
 /// A container that was created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Created {
-    /// Whether the container can be [reset](crate::Reuse::reset), or why not. If it can, it cannot be
-    /// [sealed](crate::Snapshots::seal), and a [commit](crate::Snapshots::commit) of it is good only on this Engine.
+    /// Whether the container can be [reset](crate::Reuse::reset), or why not.
     pub resettable: Result<(), ContainerUse>,
     /// The VOLUMEs that the container's image declares. Files in them are never handed to another step.
     pub volumes: Vec<String>,

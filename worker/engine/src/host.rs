@@ -63,10 +63,10 @@ pub struct WorkerSetup {
     /// worker that finds cached results skips the test container. It also delays creating its pool of network
     /// namespaces until it runs containers one after another.
     pub findings: Option<PathBuf>,
-    /// Whether a helper container (the viewer) exchanges the Engine's layers for the worker.
-    pub uses_viewer: bool,
-    /// Whether snapshots may keep a container's upper directory, which takes writing into the Engine's directories.
-    pub exchanges: bool,
+    /// Whether the worker reaches its layers through a helper container even if it could open them itself.
+    pub only_by_mounter: bool,
+    /// Whether containers may get roots of the worker's own, which resets and fast snapshots need.
+    pub switches_roots: bool,
     /// The name of the runtime for step containers, if it is not the Engine's default. Containers under such a runtime
     /// always have a supervisor, share no network namespace, and are never reset.
     pub runtime: Option<String>,
@@ -74,7 +74,7 @@ pub struct WorkerSetup {
 
 impl WorkerSetup {
     /// Creates the default setup. It uses supervisors and pools one network namespace. It has no
-    /// [cache file](Self::findings) for detection results, and no helper container for reading layers.
+    /// [cache file](Self::findings) for detection results.
     pub fn new(worker: WorkerId, dir: PathBuf, orphan: Duration) -> Self {
         Self {
             worker,
@@ -84,16 +84,10 @@ impl WorkerSetup {
             orphan,
             ca_certificates: Vec::new(),
             findings: None,
-            uses_viewer: false,
-            exchanges: true,
+            only_by_mounter: false,
+            switches_roots: true,
             runtime: None,
         }
-    }
-
-    /// Whether this process needs a helper container (the viewer) to read the Engine's layers. Root never gets a
-    /// viewer: if root cannot read the layers, the operator has chosen that restriction.
-    pub fn is_unprivileged() -> bool {
-        !rustix::process::geteuid().is_root()
     }
 }
 

@@ -51,8 +51,10 @@ pub struct Committed {
 /// The kind of image that a snapshot must be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SnapshotForm {
-    /// The image may have exchanged layers, which only today's workers on this Engine can use.
+    /// The snapshot may have layers of the worker's own, which only today's workers on this Engine can use.
     Fastest,
+    /// Like `Fastest`, but no step can tell the files from those of an ordinary image, not even by their inodes.
+    Copies,
     /// Anybody can run, save and push the image, and its files are copies.
     Ordinary,
 }
@@ -61,15 +63,16 @@ pub enum SnapshotForm {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, strum::VariantNames)]
 #[strum(serialize_all = "snake_case")]
 pub enum SnapshotWay {
-    /// The container's upper directory became the layer.
-    Exchange,
+    /// The container's upper directory became the layer. The label is that of 0.4.0, which did so by an exchange.
+    #[strum(serialize = "exchange")]
+    OwnLayer,
     /// The files were copied, because an ordinary or a flat image was needed, or the container had to keep them.
     Ordinary,
     /// The operator has chosen `--snapshots commit`.
     CommitConfigured,
-    /// The trial of an exchange has failed on this Engine.
+    /// Containers cannot get roots of the worker's own on this Engine.
     CommitUnsupported,
-    /// The exchange has failed for this container.
+    /// A container has just failed to get such a root, although others have got one.
     CommitAfterFailure,
 }
 

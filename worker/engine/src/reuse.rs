@@ -3,7 +3,7 @@
 use longshore_protocol::job::Resources;
 use longshore_protocol::reuse::ContainerUse;
 
-use crate::{ContainerName, EngineError};
+use crate::{ContainerName, EngineError, SnapshotForm};
 
 /// Prepares a container for another command. Only supervised containers run more than one command.
 pub trait Reuse {
@@ -13,9 +13,20 @@ pub trait Reuse {
     fn clean(&self, container: &ContainerName) -> impl Future<Output = Result<Cleaned, EngineError>> + Send;
 
     /// Needs a supervisor. [Cleans](Self::clean) a [resettable](crate::Created::resettable) container, and gives it the
-    /// files that it was created with. After an error, or [`Reset::Unfit`], it may only be destroyed. A container that
-    /// was adopted is unfit.
+    /// files that its last step started from. After an error, or [`Reset::Unfit`], it may only be destroyed. A container
+    /// that was adopted is unfit. One that was [sealed](crate::Snapshots::seal) also needs a [`switch`](Self::switch).
     fn reset(&self, container: &ContainerName) -> impl Future<Output = Result<Reset, EngineError>> + Send;
+
+    /// Gives a container that was reset the files of `image`, as if it had been created from that for `user`. Returns
+    /// `false` and changes nothing if `image` is missing, lacks the `form`, or rests on another ordinary image than the
+    /// container does. After an error, the container may only be destroyed.
+    fn switch(
+        &self,
+        container: &ContainerName,
+        image: &str,
+        form: SnapshotForm,
+        user: Option<&str>,
+    ) -> impl Future<Output = Result<bool, EngineError>> + Send;
 
     /// Needs a supervisor. Checks that a container is still running. Call this only for a container that has not been
     /// used since its reset.

@@ -16,20 +16,21 @@ pub trait Snapshots {
     ///
     /// Two problems are detected before anything is written: file names that an image cannot contain
     /// ([`EngineError::ReservedNames`]), and a clear lack of disk space ([`EngineError::DiskFull`]). The snapshot gets
-    /// its name only once its files are on the disk.
+    /// its name only once its files are on the disk. A [resettable](crate::Created::resettable) container is
+    /// [sealed](Self::seal) instead.
     fn commit(
         &self,
         container: &ContainerName,
         snapshot: &SnapshotId,
     ) -> impl Future<Output = Result<Committed, EngineError>> + Send;
 
-    /// Announces that a container will probably be [sealed](Self::seal), so that the Engine can prepare while the
-    /// command runs. If the container does not exist yet, the caller must create it next.
+    /// Announces that a container will probably be [sealed](Self::seal), so that the Engine can write its files to the
+    /// disk while the command runs.
     fn expect_snapshot(&self, container: &ContainerName);
 
     /// Like [`commit`](Self::commit), but cleans the container first, and may take its files instead of copying them.
-    /// Afterwards the container can only be destroyed, or sealed again under the same name, also after a
-    /// restart of the worker. After an error, [`clean`](crate::Reuse::clean) shows whether it is still usable.
+    /// Afterwards the container can only be destroyed, [reset](crate::Reuse::reset), or sealed again under the same name,
+    /// also after a restart of the worker. After an error, [`clean`](crate::Reuse::clean) shows whether it is still usable.
     /// `scratch` is a directory for temporary files.
     fn seal(
         &self,
@@ -39,11 +40,12 @@ pub trait Snapshots {
         scratch: &Path,
     ) -> impl Future<Output = Result<Committed, EngineError>> + Send;
 
-    /// Replaces a snapshot that has exchanged layers with an [ordinary](SnapshotForm::Ordinary) copy. Does nothing for
-    /// any other snapshot, or a missing one.
-    fn make_ordinary(
+    /// Replaces a snapshot that only Longshore can use with an ordinary copy, unless it has this form already. Does
+    /// nothing for a missing one.
+    fn ensure_form(
         &self,
         snapshot: &SnapshotId,
+        form: SnapshotForm,
         scratch: &Path,
     ) -> impl Future<Output = Result<(), EngineError>> + Send;
 

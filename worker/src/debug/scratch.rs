@@ -96,7 +96,7 @@ impl<'a, E: Engine> Scratch<'a, E> {
             tenant: self.lineage.tenant.clone(),
             shape,
             hosts: Vec::new(),
-            for_resets: false,
+            wants_root: false,
         };
         self.container = Some(spec.clone());
         container::create(self.context, &spec).await?;

@@ -138,6 +138,11 @@ impl<E: Engine> Worker<E> {
         self.ready.subscribe()
     }
 
+    /// Declares the worker's queues now, so that jobs for this worker wait for it while it starts.
+    pub async fn declare_queues(&self) -> Result<(), WorkerError> {
+        Ok(declare(&self.context).await?)
+    }
+
     /// Returns a token that speeds up the shutdown. Once it is cancelled, a stopping worker hands running steps back at
     /// once, instead of waiting for [`Config::drain`].
     pub fn hurry(&self) -> CancellationToken {
@@ -228,6 +233,7 @@ async fn start<E: Engine>(
     let (evictions, allowed) = watch::channel(Vec::new());
     tasks.spawn(disk_watch::run(Arc::clone(context), allowed));
     tasks.spawn(host_cache_watch::run(Arc::clone(context)));
+    context.settle_capabilities().await;
     context.attempts.request_leases(BootTime::now()); // P18: before `hello` lists the attempts
     let hello = context.reporter.send(Event::Hello(hello(context))).await;
     adopt::resume(context, adopted).await;
@@ -268,8 +274,8 @@ async fn begin_engine<E: Engine>(context: &Context<E>) -> Result<(), WorkerError
         orphan: config.orphan,
         ca_certificates: config.ca_certificates.clone(),
         findings: config.findings.clone().filter(|_| config.runtime.is_none()),
-        uses_viewer: WorkerSetup::is_unprivileged(),
-        exchanges: config.snapshots == SnapshotMode::Auto,
+        only_by_mounter: false,
+        switches_roots: config.snapshots == SnapshotMode::Auto,
         runtime: config.runtime.clone(),
     };
     Ok(context.retrying("begin", || context.engine.begin(duty.clone())).await?)

@@ -84,6 +84,13 @@ impl Table {
     }
 }
 
+/// Where an attempt's result is.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Recorded {
+    OnDisk,
+    InMemory,
+}
+
 /// Methods that add attempts to the worker's table and remove them from it.
 impl Attempts {
     pub(crate) fn new(disk: Arc<Disk>, log: RecordLog, space: Arc<SpoolSpace>) -> Self {
@@ -254,25 +261,32 @@ impl Attempts {
     }
 
     /// Records an attempt's result and any container that is kept for its child, first on disk and then in memory (P9).
-    /// Returns `false` if the attempt was abandoned in the meantime, in which case the result must not be reported.
-    pub(crate) async fn finish(&self, key: AttemptKey, finished: &Finished, parked: Option<&ParkedContainer>) -> bool {
+    /// Returns `None` if the attempt was abandoned in the meantime, in which case the result must not be reported.
+    pub(crate) async fn finish(
+        &self,
+        key: AttemptKey,
+        finished: &Finished,
+        parked: Option<&ParkedContainer>,
+    ) -> Option<Recorded> {
+        let mut recorded = Recorded::OnDisk;
         let boxed = Box::new(finished.clone());
         let entry = Entry::Finished { finished: boxed.clone(), parked: parked.cloned().map(Box::new) };
         if let Err(error) = self.log.append(entry, Durable::Host).await {
             // Only log the failed write. The result is still reported from memory. It would only be lost if the worker
             // crashed before the coordinator has acknowledged the result.
             tracing::error!(%error, "cannot write the record of a finished attempt");
+            recorded = Recorded::InMemory;
         }
         let mut table = self.lock();
-        let Some(row) = table.attempts.get_mut(&key) else { return false };
+        let row = table.attempts.get_mut(&key)?;
         if row.stop.subscribe().reason() == Some(StopReason::Abandoned) {
-            return false;
+            return None;
         }
         row.record.phase = Phase::Finished(boxed);
         self.values.add(&row.record.phase);
         row.waits_for = None;
         row.secrets.send_replace(Secrets::Unneeded);
-        true
+        Some(recorded)
     }
 
     /// Appends an entry that is useful after a restart, but not essential.

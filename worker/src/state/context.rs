@@ -1,11 +1,12 @@
 //! [`Context`]: everything that the tasks of a worker share.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use longshore_engine::call_limits::CallLimits;
 use longshore_engine::{Engine, EngineError, EngineInfo, ExecMode};
 use longshore_protocol::broker::Broker;
-use longshore_protocol::capabilities::Capabilities;
+use longshore_protocol::capabilities::{Capabilities, Capability};
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::process::{Tasks, watch};
 use longshore_protocol::topology::Topology;
@@ -68,6 +69,7 @@ pub(crate) struct Context<E> {
     pub(crate) call_limits: CallLimits,
     pub(crate) output_rate: RateLimit,
     costs: Mutex<Costs>,
+    is_direct: AtomicBool,
     /// Whether the Engine answers.
     pub(crate) reachable: watch::Sender<bool>,
     /// When the Engine last failed to answer.
@@ -149,6 +151,7 @@ impl<E: Engine> Context<E> {
             output_rate: RateLimit::default(),
             costs: Mutex::default(),
             reachable: watch::Sender::new(true),
+            is_direct: AtomicBool::new(false),
             last_outage: Mutex::default(),
             draining: watch::Sender::new(disk.is_draining()?),
             snapshots: Snapshots::default(),
@@ -217,7 +220,13 @@ impl<E: Engine> Context<E> {
 
     /// What this worker can do (P28).
     pub(crate) fn capabilities(&self) -> Capabilities {
-        Capabilities::of_worker(self.admission.capacity)
+        let lacks = Capabilities::NONE.with_if(self.is_direct.load(Ordering::Relaxed), Capability::Confinement);
+        Capabilities::of_worker(self.admission.capacity).without(lacks)
+    }
+
+    /// Waits until it is known whether supervisors work, on which a capability depends.
+    pub(crate) async fn settle_capabilities(&self) {
+        self.is_direct.store(matches!(self.engine.exec_mode().await, Ok(ExecMode::Direct { .. })), Ordering::Relaxed);
     }
 
     /// The current limits on how many idle containers of a kind are kept, and for how long.

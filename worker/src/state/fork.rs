@@ -1,39 +1,47 @@
-//! Identifies the steps that start from the same files with the same container settings, and so can reuse one container
-//! in turn.
+//! Identifies the steps that start from the same files, and decides which steps can use one container in turn.
 
-use longshore_protocol::SnapshotId;
 use longshore_protocol::fit::MadeWith;
-use longshore_protocol::job::Job;
+use longshore_protocol::job::{Base, Job};
+use longshore_protocol::{ImageHash, RunId, SnapshotId};
 
 use crate::disk::records::AttemptKey;
 
-/// Identifies a group of sibling steps that start from the same files with the same settings, and can therefore reuse
-/// one container.
+/// Identifies a group of sibling steps, which start from the same files with the same settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Fork {
-    /// The parent attempt, or `None` for data set rows that start from an image. The snapshot's name alone would not
-    /// identify the files, because a cached snapshot can be replaced under the same name.
+    /// The parent attempt, or `None` for steps that start from an image. The snapshot's name alone would not identify
+    /// the files, because a cached snapshot can be replaced under the same name.
     pub(crate) parent: Option<AttemptKey>,
-    /// The parent's snapshot, or the image's id for rows that start from an image.
+    /// The parent's snapshot, or the image's id for steps that start from an image.
     pub(crate) snapshot: SnapshotId,
-    /// The step's user, for data set rows that start from an image. Rows with different users cannot share a container,
-    /// because the parent directories of its mounts belong to the user for whom it was created.
+    /// The step's user, who owns the directories that a root has got above its mount points.
     pub(crate) user: Option<String>,
+    pub(crate) kin: Kin,
+}
+
+/// What the steps that use one container in turn have in common, even if they start from different files.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Kin {
+    /// So an untrusted pull request never precedes another run's step, which may have a secret.
+    pub(crate) run: RunId,
+    /// The image that the files started from, if it is known.
+    pub(crate) image: Option<ImageHash>,
     pub(crate) made_with: MadeWith,
-    /// Rows share no container with other steps, whose containers may have exchanged layers.
+    /// Rows share no container with other steps, because they start from an ordinary copy of their parent.
     pub(crate) of_rows: bool,
 }
 
 impl Fork {
-    /// Identifies the group of sibling steps that can share a container with `job`, which starts from this snapshot of
-    /// its parent.
+    /// The siblings of `job`, which starts from this snapshot of its parent.
     pub(crate) fn of_parent(parent: AttemptKey, snapshot: SnapshotId, job: &Job) -> Self {
-        Self {
-            parent: Some(parent),
-            snapshot,
-            user: None,
-            made_with: MadeWith::of(&job.tenant, &job.spec),
-            of_rows: job.spec.features.row.is_some(),
-        }
+        let image = if let Base::Parent { image, .. } = job.base { image } else { None };
+        Self { parent: Some(parent), ..Self::of_image(snapshot, image, job) }
+    }
+
+    /// The siblings of `job`, which has no parent. `snapshot` is its image, or that image with its sources.
+    pub(crate) fn of_image(snapshot: SnapshotId, image: Option<ImageHash>, job: &Job) -> Self {
+        let made_with = MadeWith::of(&job.tenant, &job.spec);
+        let kin = Kin { run: job.run, image, made_with, of_rows: job.spec.features.row.is_some() };
+        Self { parent: None, snapshot, user: job.spec.user.clone(), kin }
     }
 }

@@ -25,20 +25,38 @@ use crate::disk::records::{AttemptKey, Entry, ParkedContainer};
 use crate::metrics::PARKED;
 use crate::policy::{Kind, Limit};
 
-/// A container that can be reset to a parent step's files, so that the parent's next child can reuse it.
-#[derive(Clone, Debug)]
+/// A container that can be reset, so that another step can use it.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Spare {
+    /// The steps whose files the container has after a reset.
     pub(crate) fork: Fork,
+    /// Whether a snapshot has taken the container's files. `fork` then names the children of that snapshot, but the
+    /// container does not have their files yet.
+    pub(crate) is_sealed: bool,
+    /// The steps for one of which the container was created.
+    pub(crate) first: Fork,
     pub(crate) container: ContainerName,
+}
+
+impl Spare {
+    /// How likely the container can serve a step: 0 is best. `None` if it must not.
+    fn rank_for(&self, fork: &Fork) -> Option<usize> {
+        [self.fork == *fork, self.first == *fork, self.fork.kin == fork.kin].into_iter().position(|is_so| is_so)
+    }
+
+    /// The steps without which the container is of no use. That of a row's later step goes on with the next row.
+    fn serves(&self) -> &Fork {
+        if self.fork.kin.of_rows { &self.first } else { &self.fork }
+    }
 }
 
 /// Whether a container can be reused by the next step with the same parent.
 #[derive(Clone, Debug)]
 pub(crate) enum Next {
     /// The container can be reset to the parent step's files and reused.
-    Reset(Spare),
+    Reset(Box<Spare>),
     /// The container cannot be reused, for this reason. The next step in this group of siblings needs a new container.
-    Lost(Fork, ContainerUse),
+    Lost(Box<Fork>, ContainerUse),
 }
 
 impl Next {
@@ -46,7 +64,7 @@ impl Next {
     pub(crate) fn lost(self, why: ContainerUse) -> (Fork, ContainerUse) {
         match self {
             Self::Reset(spare) => (spare.fork, why),
-            Self::Lost(fork, first) => (fork, first),
+            Self::Lost(fork, first) => (*fork, first),
         }
     }
 }
@@ -69,7 +87,7 @@ pub(crate) enum Waiting {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum WaitsFor {
     ChildOf(AttemptId),
-    Sibling(Fork),
+    Sibling(Box<Spare>),
     SessionOn(AttemptKey),
 }
 
@@ -150,7 +168,7 @@ impl Pool {
             Waiting::Parked(parked) => {
                 (WaitsFor::ChildOf(parked.claim.clone()), now_ms().saturating_sub(parked.since_ms))
             }
-            Waiting::Spare(spare) => (WaitsFor::Sibling(spare.fork.clone()), 0),
+            Waiting::Spare(spare) => (WaitsFor::Sibling(spare.clone()), 0),
             Waiting::Retired(attempt, _) => (WaitsFor::SessionOn(*attempt), 0),
             Waiting::Gone { .. } => unreachable!("only a row's lock makes a container gone"),
         };
@@ -202,14 +220,18 @@ impl Pool {
         self.find(|waits_for| *waits_for == WaitsFor::SessionOn(attempt))
     }
 
-    /// Takes an idle container that this group of sibling steps can reuse. The newest one is chosen, so that surplus
-    /// containers stay idle and expire. If none is ready but one is being reset, this waits for the reset. This method
+    /// Takes an idle container that this group of sibling steps can reuse. The newest of the best is chosen, so that
+    /// surplus containers stay idle and expire. If none is ready but one is being reset, this waits for the reset. This method
     /// is cancel-safe.
     pub(crate) async fn take_spare(&self, fork: &Fork) -> Option<Spare> {
         loop {
-            let of_fork = |row: &Arc<Row>| matches!(&row.waits_for, WaitsFor::Sibling(other) if other == fork);
-            let locks: Vec<_> =
-                self.staying(Kind::Spare).into_iter().rev().filter(of_fork).map(|row| Box::pin(row.lock())).collect();
+            let rank = |row: &Arc<Row>| {
+                if let WaitsFor::Sibling(spare) = &row.waits_for { spare.rank_for(fork) } else { None }
+            };
+            let spares = self.staying(Kind::Spare);
+            let best = spares.iter().filter_map(rank).min();
+            let fitting = spares.into_iter().rev().filter(|row| best.is_some() && rank(row) == best);
+            let locks: Vec<_> = fitting.map(|row| Box::pin(row.lock())).collect();
             if locks.is_empty() {
                 return None;
             }
@@ -229,7 +251,8 @@ impl Pool {
     /// Removes the idle containers of the groups of sibling steps that `is_unneeded` selects, and waits until they are
     /// gone. The removals continue if the future is dropped.
     pub(crate) async fn discard_spares(&self, is_unneeded: impl Fn(&Fork) -> bool) {
-        let rows = self.give_up(|waits_for| matches!(waits_for, WaitsFor::Sibling(fork) if is_unneeded(fork)));
+        let rows =
+            self.give_up(|waits_for| matches!(waits_for, WaitsFor::Sibling(spare) if is_unneeded(spare.serves())));
         loop {
             // Subscribe before checking, so that no change after the check is missed.
             let changed = self.changed();
@@ -328,10 +351,11 @@ impl Pool {
 
 #[cfg(test)]
 mod tests {
-    use longshore_protocol::SnapshotId;
+    use longshore_protocol::{RunId, SnapshotId};
 
     use super::*;
     use crate::disk::records::tests::parked_of;
+    use crate::state::fork::Kin;
 
     fn pool() -> (tempfile::TempDir, Pool) {
         let dir = tempfile::tempdir().unwrap();
@@ -345,14 +369,9 @@ mod tests {
 
     fn spare(step: &str) -> Spare {
         let ParkedContainer { claim, made_with, .. } = parked_of("parent");
-        let fork = Fork {
-            parent: Some(AttemptKey::of(&claim)),
-            snapshot: SnapshotId("s".to_owned()),
-            user: None,
-            made_with,
-            of_rows: false,
-        };
-        Spare { fork, container: parked_of(step).container }
+        let kin = Kin { run: RunId::new(), image: None, made_with, of_rows: false };
+        let fork = Fork { parent: Some(AttemptKey::of(&claim)), snapshot: SnapshotId("s".to_owned()), user: None, kin };
+        Spare { first: fork.clone(), fork, is_sealed: false, container: parked_of(step).container }
     }
 
     #[tokio::test(start_paused = true)]

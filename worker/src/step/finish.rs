@@ -14,6 +14,7 @@ use super::{exclusive, snapshot};
 use crate::disk::records::ParkedContainer;
 use crate::metrics::{STEPS, outcome_label};
 use crate::policy::Fate;
+use crate::state::attempts::Recorded;
 use crate::state::context::Context;
 use crate::state::handle::AttemptHandle;
 use crate::state::stop::StopReason;
@@ -63,7 +64,7 @@ pub(super) async fn finish<E: Engine>(context: &Arc<Context<E>>, mut task: Task,
     let reported = report(context, &task.attempt, finished, release.parked()).await;
     drop(task.values_room);
     release.complete(context, reported).await;
-    if !reported && fate != Fate::Park {
+    if reported.is_none() && fate != Fate::Park {
         discard_ephemeral(context, &task.fence, &mut snapshot).await;
     }
 }
@@ -129,17 +130,17 @@ pub(super) async fn report<E: Engine>(
     attempt: &AttemptHandle,
     finished: Finished,
     parked: Option<&ParkedContainer>,
-) -> bool {
-    if !context.attempts.finish(attempt.key, &finished, parked).await {
+) -> Option<Recorded> {
+    let Some(recorded) = context.attempts.finish(attempt.key, &finished, parked).await else {
         context.attempts.forget(attempt.key).await;
-        return false;
-    }
+        return None;
+    };
     tracing::info!(attempt = %context.fence(&attempt.claim), outcome = %finished.result.outcome, "finished");
     metrics::counter!(STEPS, "outcome" => outcome_label(&finished.result.outcome)).increment(1);
     // Do not wait for the broker's confirmation. The result stays on disk until the coordinator acknowledges it with
     // `settled`.
     drop(context.reporter.send(Event::Finished(finished)).await);
-    true
+    Some(recorded)
 }
 
 /// P12: removes a stopped attempt's snapshot, unless the snapshot has a cache key. Other runs might be using a cached

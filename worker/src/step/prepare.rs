@@ -18,8 +18,7 @@ use crate::state::context::Context;
 use crate::state::fork::Fork;
 use crate::state::images::RunImages;
 use crate::state::stop::Stop;
-use crate::workspace::Inherited;
-use crate::workspace::commit;
+use crate::workspace::{Inherited, Workspace, commit};
 
 /// The result of preparing a step.
 pub(super) enum Prepared {
@@ -82,11 +81,11 @@ async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> 
             let _in_use = context.host_disk.hold(vec![SnapshotId::of_image(hash)]); // P27
             admit(context, task).await?;
             if let Some(staged) = stage::find_or_make(context, task, &id.0).await {
-                let fork = task.workspace.fork_of_image(&task.job, staged.id.as_str());
+                let fork = Workspace::fork_of_image(&task.job, staged.id.as_str(), task.image);
                 return Box::pin(start_from_staged(context, task, staged, fork)).await;
             }
-            // Rows that start from the same image can reuse each other's containers, like the children of one parent.
-            let fork = task.workspace.fork_of_image(&task.job, &id.0);
+            // Steps that start from the same image can reuse each other's containers, like the children of one parent.
+            let fork = Workspace::fork_of_image(&task.job, &id.0, task.image);
             start_from(context, task, id.0, fork).await?;
         }
         Base::Parent { execution, attempt, snapshot, image: _ } => {
@@ -182,7 +181,7 @@ async fn find_cached<E: Engine>(context: &Context<E>, task: &Task) -> Result<Opt
     if !exists.map_err(End::unprepared)? {
         return Ok(None);
     }
-    let copy = commit::ensure_form(context, &id, policy::snapshot_form(task.job.may_exchange));
+    let copy = commit::ensure_form(context, &id, policy::snapshot_form(&task.job));
     match unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, copy).await? {
         Err(EngineError::NoImage { .. }) => {
             commit::remove_snapshot(context, &id).await;
@@ -270,7 +269,7 @@ async fn image_lost<E: Engine>(context: &Context<E>, task: &mut Task, image: Str
 /// Copies the step's sources and inputs into its container. If the future is dropped halfway, the container has only
 /// some of the files, and is removed.
 async fn inject_files<E: Engine>(context: &Context<E>, task: &mut Task, staged: Option<Staged>) -> Result<(), End> {
-    if policy::expects_exchange(&task.job) {
+    if policy::expects_snapshot(&task.job) {
         context.engine.expect_snapshot(task.workspace.container());
     }
     features::before_files(context, task, staged).await;

@@ -46,7 +46,7 @@ async fn commit_files<E: Engine>(context: &Context<E>, task: &mut Task, end: End
     let id = cached.unwrap_or_else(|| SnapshotId::ephemeral(&task.fence));
     let began = Instant::now();
     let committed = match record_result(context, task, &end).await {
-        Ok(()) => task.workspace.commit(context, &id, cause).await,
+        Ok(()) => task.workspace.commit(context, task.attempt.key, &id, cause).await,
         Err(error) => Err(EngineError::DiskFull { reason: format!("the worker's own disk: {error}") }),
     };
     task.phases.snapshot_ms += record_phase(began, "snapshot");
@@ -58,7 +58,7 @@ async fn commit_files<E: Engine>(context: &Context<E>, task: &mut Task, end: End
             End { snapshot: Some(id), snapshot_bytes: committed.bytes, ..end }
         }
         // Do not fail the step. The commit was only a checkpoint, which the job did not ask for, and the container
-        // still has the files. If an exchange has stopped it, cleaning it fails, and its eviction finishes the
+        // still has the files. If the snapshot has taken them, cleaning it fails, and its eviction finishes the
         // snapshot.
         Err(
             error @ (EngineError::DiskFull { .. } | EngineError::TooLarge { .. } | EngineError::ReservedNames { .. }),

@@ -2,8 +2,8 @@
 //! the Engine.
 
 use bytes::Bytes;
-use longshore_engine::layers::{Digest, LayerFormat, LayerPiece, Load, OrdinaryBase, Present, Restore, Route};
-use longshore_engine::{Engine, EngineError, ImageId};
+use longshore_engine::layers::{Digest, LayerFormat, LayerPiece, Load, Present, Restore, Route};
+use longshore_engine::{Engine, EngineError};
 use longshore_protocol::SnapshotId;
 use longshore_protocol::dockerfile::{PlatformBase, on_this_platform};
 use longshore_protocol::transfer::{Fetch, Location, TransferEnd, TransferFault};
@@ -97,7 +97,7 @@ async fn fetch_once<E: Engine>(
 
     let pushed = Pushed { target, config, layers, unpushed, blobs };
     let missing = if pushed.blobs.iter().any(|blob| blob.format() == LayerFormat::Dump) {
-        Box::pin(restore(shared, order, &pushed, route)).await?
+        Box::pin(restore(shared, order, &pushed)).await?
     } else {
         Box::pin(load(shared, order, &pushed, route)).await?
     };
@@ -112,7 +112,7 @@ async fn fetch_once<E: Engine>(
 struct Pushed<'a> {
     target: Target<'a>,
     config: Bytes,
-    /// The diff ids of all layers. An exchanged layer has its origin instead.
+    /// The diff ids of all layers. A dump has its origin instead.
     layers: Vec<Digest>,
     /// How many of the lowest layers have no blob.
     unpushed: usize,
@@ -147,27 +147,27 @@ async fn load<'a, E: Engine>(
     Ok(missing)
 }
 
-/// Like [`load`], but for exchanged layers. The slow route downloads even those that seem to be here.
+/// Like [`load`], but for dumps.
 async fn restore<'a, E: Engine>(
     shared: &Shared<E>,
     order: &Fetch,
     Pushed { target, config, layers, unpushed, blobs }: &'a Pushed<'_>,
-    route: Route,
 ) -> Result<&'a [Descriptor], TransferError> {
     let engine = &shared.context.engine;
     let (ordinary, origins) = layers.split_at(*unpushed);
-    let reusable = if route == Route::Quick { origins } else { &[] };
-    let before = engine.find_copies(reusable).await?;
-    let below = find_layers(&shared.context, order, ordinary, *unpushed, Route::Quick).await?;
+
+    let before = engine.find_copies(origins).await?;
+    find_layers(&shared.context, order, ordinary, *unpushed, Route::Quick).await?;
     let _missing = shared.fetching.lock(origins[before.len()..].to_vec()).await;
-    let copies = engine.find_copies(reusable).await?;
+    let copies = engine.find_copies(origins).await?;
 
     let missing = &blobs[copies.len()..];
     let restore = Restore {
         snapshot: &order.snapshot,
         config,
-        base: &OrdinaryBase { id: below.copy_from.map(ImageId), layers: *unpushed },
-        present: &[ordinary, &copies].concat(),
+        base: ordinary,
+        hints: &hints(&shared.context, order),
+        copies: &copies,
         missing: &origins[copies.len()..],
     };
     let (pieces, received) = mpsc::channel(PIECES_MAX);
@@ -226,6 +226,13 @@ fn bases(order: &Fetch) -> impl Iterator<Item = String> {
     [order.base.clone()].into_iter().chain(pullable.map(|image| on_this_platform(image)))
 }
 
+/// The images that may have some of a snapshot's layers, the most likely first.
+fn hints<E: Engine>(context: &Context<E>, order: &Fetch) -> Vec<String> {
+    let (images, others): (Vec<_>, Vec<_>) = context.snapshots.all().into_iter().partition(SnapshotId::is_image);
+    let snapshots = images.into_iter().chain(others.into_iter().take(HINTS_MAX)).map(|snapshot| snapshot.0);
+    bases(order).chain(snapshots).collect()
+}
+
 /// Finds which of a snapshot's layers the Engine has. The lowest `unpushed` layers cannot be downloaded with the
 /// snapshot, so this pulls the base image if they are missing.
 async fn find_layers<E: Engine>(
@@ -235,9 +242,7 @@ async fn find_layers<E: Engine>(
     unpushed: usize,
     route: Route,
 ) -> Result<Present, TransferError> {
-    let (images, others): (Vec<_>, Vec<_>) = context.snapshots.all().into_iter().partition(SnapshotId::is_image);
-    let snapshots = images.into_iter().chain(others.into_iter().take(HINTS_MAX)).map(|snapshot| snapshot.0);
-    let hints: Vec<_> = bases(order).chain(snapshots).collect();
+    let hints = hints(context, order);
     let present = context.engine.layers_present(layers, &hints, route).await?;
     if present.count >= unpushed {
         return Ok(present);

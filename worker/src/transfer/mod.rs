@@ -5,7 +5,7 @@
 //! fetch:  blob store or registry ─▶ gunzip ─▶ Engine
 //! ```
 //!
-//! Exchanged layers take the same steps as dumps with zstd, if both hosts can exchange layers.
+//! The worker's own layers take the same steps as dumps with zstd, if both hosts keep such layers.
 //!
 //! 1. [`orders`] runs the coordinator's orders in the background, and answers them;
 //! 2. [`push`] and [`fetch`] do the work, using the state in [`shared`]; [`expire`] cleans the registry;

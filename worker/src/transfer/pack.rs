@@ -59,7 +59,7 @@ impl Source<'_> {
     fn damaged(self, reason: impl std::fmt::Display) -> TransferError {
         TransferError::Damaged(match self {
             Self::Tar(layer) | Self::Dump(layer) => format!("layer {layer} is damaged: {reason}"),
-            Self::NewTar => format!("an exchanged layer is damaged: {reason}"),
+            Self::NewTar => format!("a layer of the worker's own is damaged: {reason}"),
         })
     }
 }

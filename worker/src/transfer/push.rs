@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use longshore_engine::layers::{Digest, LayerFormat, Layered, Route};
-use longshore_engine::{Engine, EngineError};
+use longshore_engine::{Engine, EngineError, SnapshotForm};
 use longshore_protocol::SnapshotId;
 use longshore_protocol::transfer::{Location, Push, TransferEnd, TransferFault};
 use tokio::time::Instant;
@@ -59,7 +59,7 @@ async fn push_once<E: Engine>(
     let context = &shared.context;
     let snapshot = &order.snapshot;
     if route == Route::Slow {
-        context.engine.make_ordinary(snapshot, context.disk.dir()).await?;
+        context.engine.ensure_form(snapshot, SnapshotForm::Ordinary, context.disk.dir()).await?;
     }
     let base = context.engine.find_image(&order.base).await?;
     let stand_in = || base.clone().filter(|base| SnapshotId::of_image(base.image.hash) == *snapshot);
@@ -71,7 +71,7 @@ async fn push_once<E: Engine>(
         None => Target::Store(&context.blobs.store),
     };
     let whole = order.whole || snapshot.is_image() || shared.address.is_some();
-    let origins = if order.may_exchange && !whole { all_origins(&context.engine, &image).await? } else { Vec::new() };
+    let origins = if order.may_exchange && !whole { context.engine.origins(&image) } else { &[] };
     let first = match &base {
         Some(base) if !whole => Digest::shared(&base.layers, &image.layers),
         // The base came from another host, without its name. A receiver that lacks a layer asks for the whole image.
@@ -80,13 +80,13 @@ async fn push_once<E: Engine>(
     };
     let mut packed = Vec::new();
     if first + origins.len() == image.layers.len() {
-        for (index, origin) in (first..).zip(&origins) {
+        for (index, origin) in (first..).zip(origins) {
             packed
                 .push(Box::pin(push_directory(shared, &target, &image, index, Source::Dump(origin), progress)).await?);
         }
     } else {
         // The Engine has the tars of an ordinary image's layers. The layers above are packed from their directories.
-        let ordinary = match image.exchanged_above.as_ref().map(|below| &below.id) {
+        let ordinary = match image.ordinary_base.as_ref().map(|below| &below.id) {
             Some(Some(below)) => context.engine.find_image(&below.0).await?.or(base),
             Some(None) => base,
             None => Some(image.clone()),
@@ -104,13 +104,6 @@ async fn push_once<E: Engine>(
     let config = Descriptor::of(CONFIG_TYPE, &json);
     target.put(&config, &Content::Memory(json), progress).await?;
     push_manifest(shared, &target, snapshot, Manifest { config, layers }, progress).await
-}
-
-/// The origins of all layers above an image's ordinary ones. Empty if one of those layers was committed.
-async fn all_origins(engine: &impl Engine, image: &Layered) -> Result<Vec<Digest>, EngineError> {
-    let Some(below) = &image.exchanged_above else { return Ok(Vec::new()) };
-    let origins = engine.origins(image).await?;
-    Ok(if below.layers == image.layers.len() - origins.len() { origins } else { Vec::new() })
 }
 
 /// Uploads some layers of an ordinary image.
@@ -150,7 +143,7 @@ async fn push_layers<E: Engine>(
     Ok(pushed)
 }
 
-/// Uploads one layer of an image that has exchanged layers.
+/// Uploads a layer above the ordinary base of an image.
 async fn push_directory<E: Engine>(
     shared: &Shared<E>,
     target: &Target<'_>,
@@ -170,7 +163,7 @@ async fn push_directory<E: Engine>(
     let unpackable = || TransferError::Damaged(format!("layer {layer} cannot be packed from its directory"));
     let archive = engine.pack_layer(image, index, source.format()).await?.ok_or_else(unpackable)?;
     let packed = upload(target, archive, source, shared.context.disk.dir(), progress).await?;
-    // The Engine forgets an image before it deletes its files, so this proves that the archive lacks none.
+    // A layer is forgotten before its files are deleted, so this proves that the archive lacks none.
     engine.find_image(&image.image.id.0).await?.ok_or_else(unpackable)?;
     shared.remember(layer, packed.clone()).await;
     Ok(packed)

@@ -92,7 +92,7 @@ impl Workspace {
     ) -> Result<Created, EngineError> {
         self.next = None;
         let origin = fork.map(|fork| self.join(context, job, fork));
-        let for_resets = matches!(self.next, Some(Next::Reset(_)));
+        let wants_root = matches!(self.next, Some(Next::Reset(_))) || policy::keeps_own_layer(job);
         let name = self.container.clone();
         let MadeWith { tenant, network, shape } = self.made_with.clone();
         let hosts = job.spec.features.sidecars().map(|service| service.name.clone()).collect();
@@ -105,11 +105,9 @@ impl Workspace {
             tenant,
             shape,
             hosts,
-            for_resets,
+            wants_root,
         };
-        if policy::expects_exchange(job) {
-            context.engine.expect_snapshot(&spec.name);
-        }
+
         let created = container::create(context, &spec).await?;
         // Fail if the command was built for a supervisor, but supervisors turn out not to work. This happens when the
         // test results that an earlier worker saved for this Engine are outdated. A retry will use the correct mode.

@@ -22,7 +22,7 @@ pub(crate) async fn adopt_parked<E: Engine>(context: &Arc<Context<E>>, parked: &
     let answer = context.retrying("adopt", || context.engine.adopt(container, Offsets::default())).await;
     let park = || context.pool.add(Waiting::Parked(Box::new(parked.clone())));
     let what = match answer {
-        // P19: no child continues in a container whose snapshot was begun. An exchange may already have stopped it.
+        // P19: no child continues in a container whose snapshot was begun. That may already have stopped it.
         Ok(_) | Err(EngineError::Gone { .. }) if parked.committed.is_some() || parked.committing && !has_rebooted => {
             let evicting = Arc::clone(context);
             let mut lock = park();

@@ -5,20 +5,27 @@ use longshore_protocol::SnapshotId;
 use tokio::time::Instant;
 
 use super::Workspace;
+use crate::disk::records::AttemptKey;
 use crate::metrics::{COMMITS, SNAPSHOTS};
-use crate::policy::{Cause, snapshot_form};
+use crate::policy::Cause;
 use crate::state::context::Context;
+use crate::state::pool::Next;
 
 impl Workspace {
     /// Turns the container into a snapshot. P16: call only after the command's output and result are on disk, because
     /// the supervisor discards them.
     pub(crate) async fn commit<E: Engine>(
-        &self,
+        &mut self,
         context: &Context<E>,
+        attempt: AttemptKey,
         id: &SnapshotId,
         cause: Cause,
     ) -> Result<Committed, EngineError> {
-        commit(context, &self.container, id, cause, snapshot_form(self.may_exchange)).await
+        if let Some(Next::Reset(spare)) = &mut self.next {
+            // The container now waits for the snapshot's children, and is of no use once those are done.
+            (spare.is_sealed, spare.fork.parent, spare.fork.snapshot) = (true, Some(attempt), id.clone());
+        }
+        commit(context, &self.container, id, cause, self.form).await
     }
 }
 
@@ -36,8 +43,8 @@ pub(super) async fn clean<E: Engine>(context: &Context<E>, container: &Container
     Err(because)
 }
 
-/// Makes a snapshot of a container in which no command runs, which ends the container. Only a sandbox, whose processes
-/// must be paused, lives on (promise 6).
+/// Makes a snapshot of a container in which no command runs, which takes its files away. Only a sandbox, whose
+/// processes must be paused, keeps them (promise 6).
 pub(crate) async fn commit<E: Engine>(
     context: &Context<E>,
     container: &ContainerName,
@@ -71,12 +78,7 @@ pub(crate) async fn ensure_form<E: Engine>(
     id: &SnapshotId,
     form: SnapshotForm,
 ) -> Result<(), EngineError> {
-    match form {
-        SnapshotForm::Fastest => Ok(()),
-        SnapshotForm::Ordinary => {
-            context.retrying("commit", || context.engine.make_ordinary(id, context.disk.dir())).await
-        }
-    }
+    context.retrying("commit", || context.engine.ensure_form(id, form, context.disk.dir())).await
 }
 
 /// Removes a snapshot that nobody needs, and the idle containers that were created from it. If that fails, heartbeats

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{OptionFuture, join_all};
-use longshore_engine::Engine;
+use longshore_engine::{Engine, SnapshotForm};
 use longshore_protocol::SnapshotId;
 use longshore_protocol::event::AttemptId;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::{commit, container};
 use crate::disk::records::{AttemptKey, Entry, ParkedContainer};
-use crate::policy::{Cause, Kind, snapshot_form};
+use crate::policy::{Cause, Kind};
 use crate::state::context::Context;
 use crate::state::pool::{Locked, Row, Waiting, WaitsFor};
 
@@ -142,8 +142,8 @@ async fn commit_parked<E: Engine>(
     let id = SnapshotId::ephemeral(&context.fence(&parked.claim));
     let committed = match context.pool.begin_commit(parked.claim.clone()).await {
         Ok(()) => {
-            let committed =
-                commit::commit(context, &parked.container, &id, cause, snapshot_form(parked.may_exchange)).await;
+            let form = if parked.may_exchange { SnapshotForm::Fastest } else { SnapshotForm::Ordinary };
+            let committed = commit::commit(context, &parked.container, &id, cause, form).await;
             committed.map(|_| id).map_err(|error| error.to_string())
         }
         Err(error) => Err(format!("the worker's disk: {error}")),

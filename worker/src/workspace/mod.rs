@@ -3,8 +3,8 @@
 //! ```text
 //!   image or snapshot ── create ──┐                  ┌─ Park ───▶ parked ── evict: commit ──┐
 //!   parked ─── a child takes it ──┼─▶ in use ─▶ fate ┼─ Reset ──▶ spare ─── idle ───────────┤
-//!   spare ── a sibling takes it ──┘      │           ├─ Retire ─▶ retired ─ expired ────────┼─▶ removed
-//!                                        └─ commit ──┴─ Remove ─────────────────────────────┘
+//!   spare ── any step takes it ───┘      │       ▲   ├─ Retire ─▶ retired ─ expired ────────┼─▶ removed
+//!                                        └ commit┘   └─ Remove ─────────────────────────────┘
 //! ```
 //!
 //! [`policy`] decides what happens to a container. [`acquire`], [`siblings`], [`commit`] and [`release`] apply those
@@ -19,7 +19,7 @@ pub(crate) mod evict;
 mod release;
 mod siblings;
 
-use longshore_engine::{ContainerName, Engine};
+use longshore_engine::{ContainerName, Engine, SnapshotForm};
 use longshore_protocol::fit::MadeWith;
 use longshore_protocol::job::Job;
 use longshore_protocol::reuse::ContainerUse;
@@ -42,8 +42,8 @@ pub(crate) struct Workspace {
     supervised: bool,
     /// Whether the worker's previous process may have begun to seal the container.
     may_be_sealed: bool,
-    /// Whether its snapshot may have exchanged layers.
-    may_exchange: bool,
+    /// The kind of snapshot that its files become.
+    form: SnapshotForm,
     /// The work in the container that has not been committed.
     chain: Chain,
     /// Whether the container was reused, or else why a new one was needed. It is set once the workspace has a
@@ -62,7 +62,7 @@ impl Workspace {
             made_with: MadeWith::of(&job.tenant, &job.spec),
             supervised,
             may_be_sealed: false,
-            may_exchange: job.may_exchange,
+            form: policy::snapshot_form(job),
             chain: taken.map(|taken| taken.chain).unwrap_or_default(),
             origin: taken.map(|_| ContainerUse::Reused),
             next: None,

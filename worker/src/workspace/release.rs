@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use longshore_engine::clock::now_ms;
-use longshore_engine::{ContainerName, Engine, Reset};
+use longshore_engine::{ContainerName, Engine, Reset, SnapshotForm};
 use longshore_protocol::Outcome;
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::reuse::ContainerUse;
@@ -13,6 +13,7 @@ use longshore_protocol::reuse::ContainerUse;
 use super::{Workspace, commit, container, evict};
 use crate::disk::records::{AttemptKey, ParkedContainer};
 use crate::policy::{Cause, Fate, Kind};
+use crate::state::attempts::Recorded;
 use crate::state::context::Context;
 use crate::state::pool::{Locked, Next, Waiting};
 
@@ -34,7 +35,7 @@ impl Workspace {
         outcome: &Outcome,
         claim: AttemptId,
     ) -> Release {
-        let Self { container, made_with, chain, may_exchange, mut next, .. } = self;
+        let Self { container, made_with, chain, form, mut next, .. } = self;
         let in_pool = match fate {
             Fate::Park => {
                 let claim = claim.clone();
@@ -47,13 +48,13 @@ impl Workspace {
                     chain,
                     committed: None,
                     committing: false,
-                    may_exchange,
+                    may_exchange: form == SnapshotForm::Fastest,
                     since_ms,
                 };
                 Some(context.pool.add(Waiting::Parked(Box::new(parked))))
             }
             Fate::Reset => match next.take() {
-                Some(Next::Reset(spare)) => Some(context.pool.add(Waiting::Spare(Box::new(spare)))),
+                Some(Next::Reset(spare)) => Some(context.pool.add(Waiting::Spare(spare))),
                 Some(Next::Lost(..)) | None => None,
             },
             Fate::Retire => Some(context.pool.add(Waiting::Retired(AttemptKey::of(&claim), container.clone()))),
@@ -76,7 +77,7 @@ impl Release {
     /// Starts the rest of the release in the background. P16: call only after the step's result is on disk, because
     /// cleaning makes the supervisor discard the result. If the result was not `reported`, nobody will ask for the
     /// step's files.
-    pub(crate) async fn complete<E: Engine>(self, context: &Arc<Context<E>>, reported: bool) {
+    pub(crate) async fn complete<E: Engine>(self, context: &Arc<Context<E>>, reported: Option<Recorded>) {
         let Self { claim, container, in_pool } = self;
         let shared = Arc::clone(context);
         let Some(locked) = in_pool else {
@@ -88,11 +89,12 @@ impl Release {
             return;
         };
         match locked.row.kind() {
-            Kind::Parked if !reported => {
+            Kind::Parked if reported.is_none() => {
                 drop(locked);
                 evict::discard_files(context, &claim).await;
             }
-            Kind::Retired if !reported => {
+            // Without the result on disk, a restarted worker would make the step's snapshot again, from another step's files.
+            Kind::Retired | Kind::Spare if reported != Some(Recorded::OnDisk) => {
                 context.cleanups.start(async move { evict::remove(&shared, locked).await }).await;
             }
             kind => {

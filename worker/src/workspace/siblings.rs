@@ -1,14 +1,14 @@
-//! Lets siblings (steps that start from the same files) take turns in one container
-//! (`docs/internals/decisions/siblings.md`), and records why a sibling needed a new container.
+//! Lets steps take turns in one container (`docs/internals/decisions/roots.md`), and records why a step needed a new
+//! container although it has siblings, which start from the same files.
 
 use std::io;
 use std::time::Duration;
 
 use longshore_engine::clock::now_ms;
 use longshore_engine::{Engine, EngineError};
-use longshore_protocol::SnapshotId;
 use longshore_protocol::job::Job;
 use longshore_protocol::reuse::ContainerUse;
+use longshore_protocol::{ImageHash, SnapshotId};
 use tokio::time::timeout;
 
 use super::{Workspace, container};
@@ -18,27 +18,19 @@ use crate::policy::{self, Kind};
 use crate::state::context::Context;
 use crate::state::fork::Fork;
 use crate::state::handle::AttemptHandle;
-use crate::state::pool::{Next, Spare};
+use crate::state::pool::{Next, Spare, Waiting};
 
 /// How long a step waits for a container that is being reset. This is about as long as creating a new container takes.
 const RESET_WAIT: Duration = Duration::from_millis(150);
 
 impl Workspace {
-    /// For a data set row that starts from an image, identifies the group of rows that can reuse each other's
-    /// containers. Returns `None` for any other step without a parent.
-    pub(crate) fn fork_of_image(&self, job: &Job, image: &str) -> Option<Fork> {
-        let snapshot = SnapshotId(image.to_owned());
-        let made_with = self.made_with.clone();
-        job.spec.features.row.is_some().then(|| Fork {
-            parent: None,
-            snapshot,
-            user: job.spec.user.clone(),
-            made_with,
-            of_rows: true,
-        })
+    /// The siblings of a step without a parent. Returns `None` if its container would not get a root of its own anyway.
+    pub(crate) fn fork_of_image(job: &Job, image: &str, hash: Option<ImageHash>) -> Option<Fork> {
+        let shares = job.spec.features.row.is_some() || policy::keeps_own_layer(job);
+        shares.then(|| Fork::of_image(SnapshotId(image.to_owned()), hash, job))
     }
 
-    /// Takes a container that a sibling has left. Returns `false` if there is none that this step can use.
+    /// Takes a container that another step has left. Returns `false` if there is none that this step can use.
     pub(crate) async fn take_spare<E: Engine>(
         &mut self,
         context: &Context<E>,
@@ -46,15 +38,22 @@ impl Workspace {
         job: &Job,
         fork: &Fork,
     ) -> io::Result<bool> {
-        if !policy::shares_with_siblings(job) || fork.made_with.misfit(&job.tenant, &job.spec).is_some() {
+        if !policy::shares_with_siblings(job) || fork.kin.made_with.misfit(&job.tenant, &job.spec).is_some() {
             return Ok(false);
         }
         let Ok(Some(spare)) = timeout(RESET_WAIT, context.pool.take_spare(fork)).await else { return Ok(false) };
-        if let Err(error) = fit(context, job, &spare).await {
-            tracing::info!(container = %spare.container, %error, "cannot use a spare container");
-            context.pool.losses.add(spare.fork, ContainerUse::ResetFailed);
-            container::remove(context, &spare.container).await;
-            return Ok(false);
+        match fit(context, job, &spare, fork).await {
+            Ok(true) => {}
+            Ok(false) => {
+                drop(context.pool.add(Waiting::Spare(Box::new(spare))));
+                return Ok(false);
+            }
+            Err(error) => {
+                tracing::info!(container = %spare.container, %error, "cannot use a spare container");
+                context.pool.losses.add(fork.clone(), ContainerUse::ResetFailed);
+                container::remove(context, &spare.container).await;
+                return Ok(false);
+            }
         }
         // P19: record the sibling's container in the same way as a container that was taken from a parent, so that a
         // restarted worker handles both alike.
@@ -63,7 +62,7 @@ impl Workspace {
             // under this id, and the parent may still have such a container.
             claim: child.claim.clone(),
             container: spare.container.clone(),
-            made_with: fork.made_with.clone(),
+            made_with: fork.kin.made_with.clone(),
             chain: Chain::default(),
             committed: None,
             committing: false,
@@ -73,7 +72,7 @@ impl Workspace {
         // Assign the container to the workspace first, so that the attempt's end removes the container after an error.
         self.continue_in(&taken);
         context.attempts.take_container(&child.claim, &taken).await?;
-        self.next = Some(Next::Reset(spare));
+        self.next = Some(Next::Reset(Box::new(Spare { fork: fork.clone(), is_sealed: false, ..spare })));
         Ok(true)
     }
 
@@ -82,15 +81,18 @@ impl Workspace {
     pub(super) fn join<E: Engine>(&mut self, context: &Context<E>, job: &Job, fork: Fork) -> ContainerUse {
         let lost = context.pool.losses.take(&fork);
         // A cached step has a snapshot even if it has only one child, and the first reset costs a helper container.
-        let has_siblings = job.spec.features.row.is_some() || !fork.snapshot.is_cached() || lost.is_some();
+        let has_siblings = job.spec.features.row.is_some()
+            || !fork.snapshot.is_cached()
+            || lost.is_some()
+            || policy::keeps_own_layer(job);
         match lost {
             _ if job.spec.features.fresh => ContainerUse::Fresh,
             _ if self.made_with.misfit(&job.tenant, &job.spec).is_some() => ContainerUse::Unshared,
             _ if !self.may_share(context) => ContainerUse::Disabled,
             _ if !policy::shares_with_siblings(job) => ContainerUse::FilesKept,
             lost => {
-                let spare = Spare { fork, container: self.container.clone() };
-                self.next = Some(Next::Reset(spare));
+                let spare = Spare { first: fork.clone(), fork, is_sealed: false, container: self.container.clone() };
+                self.next = Some(Next::Reset(Box::new(spare)));
                 if !context.pool.expects_resets(has_siblings) {
                     self.lose(ContainerUse::NoneWaiting);
                 }
@@ -101,7 +103,7 @@ impl Workspace {
 
     /// Records that the container will not be reset.
     pub(super) fn lose(&mut self, why: ContainerUse) {
-        self.next = self.next.take().map(|next| next.lost(why)).map(|(fork, why)| Next::Lost(fork, why));
+        self.next = self.next.take().map(|next| next.lost(why)).map(|(fork, why)| Next::Lost(Box::new(fork), why));
     }
 
     fn may_share<E: Engine>(&self, context: &Context<E>) -> bool {
@@ -109,10 +111,17 @@ impl Workspace {
     }
 }
 
-/// Prepares a container that a sibling step has left for this step.
-async fn fit<E: Engine>(context: &Context<E>, job: &Job, spare: &Spare) -> Result<(), EngineError> {
+/// Prepares a container that another step has left for this step. Returns `false` if it cannot get the step's files.
+async fn fit<E: Engine>(context: &Context<E>, job: &Job, spare: &Spare, fork: &Fork) -> Result<bool, EngineError> {
+    let (engine, container) = (&context.engine, &spare.container);
     // Check that the container is still running. An Engine restart stops all spare containers, and each stopped
     // container would cost the step one attempt.
-    context.engine.ping(&spare.container).await?;
-    context.engine.set_limits(&spare.container, &job.spec.resources).await
+    engine.ping(container).await?;
+    let has_files = spare.fork == *fork && !spare.is_sealed;
+    if !has_files
+        && !engine.switch(container, fork.snapshot.as_str(), policy::base_form(job), fork.user.as_deref()).await?
+    {
+        return Ok(false);
+    }
+    engine.set_limits(container, &job.spec.resources).await.map(|()| true)
 }

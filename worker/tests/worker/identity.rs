@@ -157,7 +157,7 @@ async fn the_sweep_leaves_containers_of_other_workers() {
         let spec = ContainerSpec {
             shape: longshore_protocol::features::Shape::default(),
             hosts: Vec::new(),
-            for_resets: false,
+            wants_root: false,
             name: name.clone(),
             image: "base:latest".to_owned(),
             command: CommandSpec {

@@ -85,7 +85,7 @@ async fn a_parked_container_takes_no_slot() {
     worker.stop().await;
 }
 #[tokio::test]
-async fn a_snapshot_ends_its_container_and_all_children_get_the_same_files() {
+async fn a_snapshot_frees_its_container_and_all_children_get_the_same_files() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
     let parent = passed_parent(&mut fleet, Handover::Snapshot).await;
@@ -97,7 +97,7 @@ async fn a_snapshot_ends_its_container_and_all_children_get_the_same_files() {
         assert_eq!((finished.result.outcome, text.as_str()), (Outcome::Passed, "of the parent\n"), "{name}");
         containers.push(fleet.container.clone());
     }
-    assert!(!containers.contains(&container), "{containers:?}");
+    assert!(containers.iter().all(|used| *used == container), "{containers:?}");
     assert_eq!(fleet.engine.calls("commit"), 1);
     worker.stop().await;
 }
@@ -128,7 +128,7 @@ async fn p19_two_children_that_race_for_a_parked_container_both_get_its_files() 
     worker.stop().await;
 }
 #[tokio::test]
-async fn p19_a_retry_never_gets_the_container_of_the_failed_attempt() {
+async fn p19_a_retry_never_gets_the_files_of_the_failed_attempt() {
     for (handover, second) in [(Handover::Live, None), (Handover::Snapshot, Some("of the parent\n"))] {
         let mut fleet = Fleet::new().await;
         let (worker, _) = fleet.started().await;
@@ -136,14 +136,13 @@ async fn p19_a_retry_never_gets_the_container_of_the_failed_attempt() {
         let container = fleet.container.clone();
         let child = fleet.child("child", "cat /f; echo of the child > /f; kill -9 $$", &parent);
         assert_eq!(fleet.run_job(&child).await.result.outcome, Outcome::Signaled { signal: 9 });
-        assert_eq!(fleet.container == container, parent.result.parked);
+        assert_eq!(fleet.container, container);
 
         let retry = Job { attempt: Attempt(2), ..fleet.child("child", "cat /f", &parent) };
         let finished = fleet.run_job(&retry).await;
         match second {
             Some(files) => {
                 assert_eq!(finished.result.outcome, Outcome::Passed);
-                assert_ne!(fleet.container, container);
                 assert_eq!(finished.result.output.stdout, files.len() as u64);
             }
             // The parent is rebuilt: nobody may use the files in that container.

@@ -1,4 +1,4 @@
-//! Tests that the children of one parent step reuse one container in turn.
+//! Tests that the steps of a run use one container in turn.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use longshore_protocol::event::Finished;
 use longshore_protocol::features::Row;
 use longshore_protocol::job::{Handover, Job, Network};
 use longshore_protocol::reuse::ContainerUse::{self, FilesKept, Fresh, NoneWaiting, Reused};
-use longshore_protocol::{Outcome, SnapshotId};
+use longshore_protocol::{Outcome, RunId, SnapshotId};
 
 use crate::adoption::the_container;
 use crate::fleet::{Fleet, claim};
@@ -25,7 +25,7 @@ const CHANGES: &str = "grep parent /f > /dev/null; echo changed > /f";
 async fn forked(fleet: &mut Fleet) -> (Process, Finished) {
     let (worker, _) = fleet.started().await;
     let parent = passed_parent(fleet, Handover::Snapshot).await;
-    assert!(!child_reuses(fleet, "first", ADDS, &parent).await);
+    assert!(child_reuses(fleet, "first", ADDS, &parent).await);
     (worker, parent)
 }
 
@@ -52,7 +52,7 @@ async fn siblings_that_add_files_wait_for_one_container_whether_they_pass_or_fai
     let mut limited = fleet.child("limited", &format!("{ADDS}; grep 77 /sys/fs/cgroup/pids.max"), &parent);
     limited.spec.resources.pids = Some(77);
     assert!(reuses(&mut fleet, &limited).await);
-    assert_eq!(["create", "commit", "snapshot_exists"].map(|call| fleet.engine.calls(call)), [2, 1, 1]);
+    assert_eq!(["create", "commit", "switch", "snapshot_exists"].map(|call| fleet.engine.calls(call)), [1, 1, 1, 0]);
     worker.stop().await;
     assert_eq!(fleet.containers().await, [""; 0]);
 }
@@ -86,7 +86,7 @@ async fn rows_say_why_their_container_is_new() {
     let (worker, parent) = forked(&mut fleet).await;
     let mut jobs = ["a", "b", "c", "fresh", "kept", "d"].map(|name| row(fleet.child(name, CHANGES, &parent)));
     jobs[3].spec.features.fresh = true;
-    jobs[4].handover = Handover::Always;
+    (jobs[4].handover, jobs[4].may_exchange) = (Handover::Always, false);
     for (job, expected) in jobs.iter().zip([NoneWaiting, Reused, Reused, Fresh, FilesKept, Reused]) {
         assert_eq!(container_use(&mut fleet, job).await, Some(expected), "{}", job.step);
     }
@@ -123,11 +123,11 @@ async fn rows_from_an_image_share_a_container_also_if_they_fail() {
 }
 
 #[tokio::test]
-async fn the_only_child_of_a_cached_step_starts_no_helper_and_later_siblings_do() {
+async fn the_only_child_of_a_step_from_an_earlier_run_starts_no_helper_and_later_siblings_do() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
-    let id = SnapshotId(format!("longshore/cache:{}", "0a".repeat(20)));
-    let parent = passed_parent(&mut fleet, Handover::Cached { id }).await;
+    let handover = Handover::Cached { id: SnapshotId(format!("longshore/cache:{}", "0a".repeat(20))) };
+    let parent = fleet.run_job(&Job { handover, may_exchange: false, ..fleet.job("parent", "echo parent > /f") }).await;
     for (name, is_reused) in [("only", false), ("second", false), ("third", true)] {
         assert_eq!(child_reuses(&mut fleet, name, ADDS, &parent).await, is_reused, "{name}");
     }
@@ -135,23 +135,28 @@ async fn the_only_child_of_a_cached_step_starts_no_helper_and_later_siblings_do(
 }
 
 #[tokio::test]
-async fn a_step_that_may_be_committed_takes_no_container_of_a_sibling() {
-    for handover in [Handover::Live, Handover::Snapshot] {
+async fn the_steps_of_rows_take_turns_in_one_container_unless_the_engine_must_commit_them() {
+    for (may_exchange, containers) in [(true, 1), (false, 6)] {
         let mut fleet = Fleet::new().await;
         let (worker, parent) = forked(&mut fleet).await;
-        for (name, expected) in [("a", NoneWaiting), ("b", Reused)] {
-            let leaf = row(fleet.child(name, ADDS, &parent));
-            assert_eq!(container_use(&mut fleet, &leaf).await, Some(expected));
+        let before = fleet.engine.calls("create");
+        for name in ["a", "b", "c"] {
+            let head = Job { handover: Handover::Snapshot, may_exchange, ..fleet.child(name, ADDS, &parent) };
+            let answer = fleet.run_job(&row(head)).await;
+            let test = row(fleet.child(&format!("test-{name}"), "rm /added", &answer));
+            assert_eq!(container_use(&mut fleet, &test).await == Some(Reused), may_exchange);
+            fleet.control(&worker, Control::Release { claim: answer.claim }).await;
+            fleet.heartbeat_where(|heartbeat| heartbeat.snapshots.len() == 1).await;
         }
-        let job = row(Job { handover, ..fleet.child("kept", ADDS, &parent) });
-        assert_eq!(container_use(&mut fleet, &job).await, Some(FilesKept));
+        assert_eq!(fleet.engine.calls("create") - before, containers);
         worker.stop().await;
     }
 }
 
 #[tokio::test]
-async fn another_tenant_or_network_gets_another_container() {
-    let changes: [fn(&mut Job); 2] = [|job| job.tenant = "other".into(), |job| job.spec.network = Network::Bridge];
+async fn another_tenant_run_or_network_gets_another_container() {
+    let changes: [fn(&mut Job); 3] =
+        [|job| job.run = RunId::new(), |job| job.tenant = "other".into(), |job| job.spec.network = Network::Bridge];
     for change in changes {
         let mut fleet = Fleet::new().await;
         let (worker, parent) = forked(&mut fleet).await;
@@ -159,7 +164,7 @@ async fn another_tenant_or_network_gets_another_container() {
         change(&mut job);
         assert!(!reuses(&mut fleet, &job).await);
         assert!(!child_reuses(&mut fleet, "last", ADDS, &parent).await);
-        assert_eq!(fleet.engine.calls("create"), 4, "one slot keeps one spare container: the newest");
+        assert_eq!(fleet.engine.calls("create"), 3, "one slot keeps one spare container: the newest");
         worker.stop().await;
     }
 }
@@ -171,15 +176,16 @@ async fn a_sibling_whose_files_are_needed_keeps_the_container() {
     let keeps = fleet.run_job(&live(fleet.child("keeps", ADDS, &parent))).await;
     assert!(!child_reuses(&mut fleet, "next", ADDS, &parent).await);
     assert!(!child_reuses(&mut fleet, "grandchild", "cat /f /added", &keeps).await);
-    assert_eq!(fleet.engine.calls("create"), 3, "one each for the parent, for `keeps`, and for the other siblings");
+    assert_eq!(fleet.engine.calls("create"), 2, "`keeps` has the parent's, and `next` needs another");
     worker.stop().await;
 }
 
 #[tokio::test]
 async fn a_slow_reset_does_not_hold_up_the_next_sibling() {
     let mut fleet = Fleet::new().await;
+    let (worker, _) = fleet.started().await;
     let resetting = fleet.engine.hold("reset");
-    let (worker, parent) = forked(&mut fleet).await;
+    let parent = passed_parent(&mut fleet, Handover::Snapshot).await;
     assert!(!child_reuses(&mut fleet, "next", ADDS, &parent).await);
     worker.shut_down();
     drop(resetting);
@@ -189,10 +195,11 @@ async fn a_slow_reset_does_not_hold_up_the_next_sibling() {
 
 #[tokio::test]
 async fn a_container_that_fails_costs_no_attempt() {
-    for call in ["reset", "ping"] {
+    for call in ["reset", "ping", "switch"] {
         let mut fleet = Fleet::new().await;
         fleet.engine.fail_next(call, EngineError::Gone { name: "it".to_owned() });
-        let (worker, parent) = forked(&mut fleet).await;
+        let (worker, _) = fleet.started().await;
+        let parent = passed_parent(&mut fleet, Handover::Snapshot).await;
         assert!(!child_reuses(&mut fleet, "next", ADDS, &parent).await, "{call}");
         worker.stop().await;
         assert_eq!(fleet.containers().await, [""; 0], "{call}");
@@ -239,7 +246,8 @@ async fn a_worker_that_parks_nothing_resets_nothing() {
 async fn p10_a_restart_removes_a_container_that_was_being_reset() {
     let mut fleet = Fleet::new().await;
     let resetting = fleet.engine.hold("reset");
-    let (worker, parent) = forked(&mut fleet).await;
+    let (worker, _) = fleet.started().await;
+    let parent = passed_parent(&mut fleet, Handover::Snapshot).await;
     resetting.reached().await;
     worker.crash().await;
     drop(resetting);

@@ -87,7 +87,7 @@ impl Core {
         let keeps_snapshot = planned.snapshot == SnapshotRule::Always && !is_of_row(index);
         // Neither a person nor a worker of an earlier release can use an image with exchanged layers.
         if record.shared.result.may_be_exchanged
-            && (keeps_snapshot || has_children && !self.knows_exchanged_layers(&record.shared.engine))
+            && (keeps_snapshot || has_children && !self.slots.shares_layers(&record.shared.engine))
         {
             return false;
         }

@@ -87,13 +87,17 @@ impl Core {
         out.effects.push(Effect::Dispatch { queue, job });
     }
 
-    /// Whether a step's snapshot may have exchanged layers. People and rows need an ordinary image, and so does a
-    /// worker of an earlier release that shares its Engine with another worker.
+    /// Whether a step's snapshot may have layers of its worker's own. People and the parents of rows need an ordinary
+    /// image, and so does a worker that cannot use the layers of another worker of its Engine.
     fn may_exchange(&self, run: &Run, index: usize) -> bool {
-        if is_of_row(index) || run.planned(index).snapshot == SnapshotRule::Always || !run.caches_files(index) {
+        if run.planned(index).snapshot == SnapshotRule::Always || !run.caches_files(index) {
             return false;
         }
-        !self.slots.earlier_release_shares_engine()
+        // Only a worker with the store makes layers that a row cannot tell from committed ones.
+        if is_of_row(index) {
+            return self.slots.all_have_the_store();
+        }
+        !self.slots.an_engine_needs_ordinary_images()
             && !run.children_of(run.original(index)).any(|child| is_of_row(child) || run.rows.head_of(child).is_some())
     }
 

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use longshore_pipeline::SnapshotRule;
-use longshore_protocol::capabilities::Capability;
 use longshore_protocol::capacity::Size;
 use longshore_protocol::control::Control;
 use longshore_protocol::transfer::{Fetch, Location, Push};
@@ -141,7 +140,7 @@ impl Core {
         if receivers.is_empty() || copies.pushing.is_some() {
             return;
         }
-        let knows = |worker: &WorkerId| self.knows_exchanged_layers(&self.state.workers[worker].hello.engine);
+        let knows = |worker: &WorkerId| self.slots.shares_layers(&self.state.workers[worker].hello.engine);
         let is_kept = run.parent(index).is_some_and(|parent| run.planned(parent).snapshot == SnapshotRule::Always);
         let may_exchange = !copies.ordinary && !is_kept && receivers.iter().all(knows);
         if !may_exchange && copies.pushed.as_ref().is_some_and(Location::is_exchanged) {
@@ -171,12 +170,6 @@ impl Core {
             self.tell(&worker, order.clone(), out);
             self.fleet.transfers.ordered(&worker, snapshot, order.clone(), self.fleet.tick);
         }
-    }
-
-    /// Whether no worker of an Engine is from a release without exchanged layers.
-    pub(super) fn knows_exchanged_layers(&self, engine: &EngineId) -> bool {
-        let knows = |worker| self.state.workers[worker].hello.capabilities.has(Capability::ExchangedLayers);
-        self.slots.beside(engine).all(knows)
     }
 
     /// How many bytes of a step's snapshot each Engine has already, because it has the snapshot of an ancestor.

@@ -18,7 +18,7 @@ pub(crate) struct Slots {
     workers: BTreeMap<WorkerId, WorkerSlots>,
     pools: BTreeMap<PoolName, PoolSlots>,
     beside: BTreeMap<EngineId, BTreeSet<WorkerId>>,
-    /// The workers of releases that do not know exchanged layers.
+    /// The workers that cannot use the store of layers.
     earlier: BTreeSet<WorkerId>,
     /// By pool: the workers that can fetch snapshots and have a spare slot.
     idle: BTreeMap<PoolName, BTreeSet<WorkerId>>,
@@ -212,7 +212,7 @@ impl Slots {
                 self.idle.entry(now.pool.clone()).or_default().insert(worker.clone());
             }
             self.by_load.entry(now.pool.clone()).or_default().insert((now.load(), worker.clone()));
-            if !now.capabilities.has(Capability::ExchangedLayers) {
+            if !now.capabilities.has(Capability::Confinement) {
                 self.earlier.insert(worker.clone());
             }
             self.workers.insert(worker.clone(), now);
@@ -289,9 +289,22 @@ impl Slots {
         self.idle.get(pool).into_iter().flatten().map(|worker| (worker, &self.workers[worker]))
     }
 
-    /// Whether a worker that does not know exchanged layers shares its Engine with another worker.
-    pub(crate) fn earlier_release_shares_engine(&self) -> bool {
-        self.earlier.iter().any(|worker| self.beside(&self.workers[worker].engine).nth(1).is_some())
+    pub(crate) fn all_have_the_store(&self) -> bool {
+        self.earlier.is_empty()
+    }
+
+    /// Whether some worker could not use a snapshot that another worker of its Engine keeps as layers of its own.
+    pub(crate) fn an_engine_needs_ordinary_images(&self) -> bool {
+        let mut engines = self.earlier.iter().map(|worker| &self.workers[worker].engine);
+        engines.any(|engine| self.beside(engine).nth(1).is_some() && !self.shares_layers(engine))
+    }
+
+    /// Whether all workers of an Engine can use the snapshots that any of them keeps as layers of its own. Those of
+    /// 0.4.0 and those of later releases keep them in different places.
+    pub(crate) fn shares_layers(&self, engine: &EngineId) -> bool {
+        let all = || self.beside(engine).map(|worker| self.workers[worker].capabilities);
+        let has_store = |capabilities: Capabilities| capabilities.has(Capability::Confinement);
+        all().all(|it| it.has(Capability::ExchangedLayers)) && (all().all(has_store) || !all().any(has_store))
     }
 
     /// The live workers that use a Docker Engine.

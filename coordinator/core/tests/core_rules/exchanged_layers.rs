@@ -2,11 +2,13 @@
 
 use longshore_core::Decision;
 use longshore_pipeline::{PlannedStep, SnapshotRule};
+use longshore_protocol::capabilities::{Capabilities, Capability};
 use longshore_protocol::control::Control;
+use longshore_protocol::event::Hello;
 use longshore_protocol::transfer::{Location, TransferEnd, TransferFault};
 use longshore_protocol::{BlobHash, SnapshotId};
 
-use crate::harness::{ReadDecision, TestCore, cached, child, claim, orders, step};
+use crate::harness::{ReadDecision, TestCore, cached, child, claim, hello, orders, step};
 
 fn kept(step: PlannedStep) -> PlannedStep {
     PlannedStep { snapshot: SnapshotRule::Always, ..step }
@@ -60,6 +62,19 @@ fn p28_a_step_exchanges_unless_a_person_or_an_earlier_release_may_use_its_image(
         core.join_newest("a", 1);
         core.join_current("old", engine_of_old, 1);
         assert_eq!(core.submit(vec![parent, child("c", "s")]).1.first_job().may_exchange, expected);
+    }
+}
+
+#[test]
+fn p28_workers_of_one_engine_get_ordinary_images_unless_they_keep_their_layers_in_one_place() {
+    let newest = Capabilities::of_this_version();
+    let without_store = newest.without([Capability::Confinement].into_iter().collect());
+    for (all, expected) in [([newest; 2], true), ([without_store; 2], true), ([newest, without_store], false)] {
+        let mut core = TestCore::new();
+        for (worker, capabilities) in ["a", "b"].into_iter().zip(all) {
+            core.join_saying(worker, Hello { capabilities, ..hello("e", 1, Vec::new()) });
+        }
+        assert_eq!(core.submit(vec![step("s"), child("c", "s")]).1.first_job().may_exchange, expected);
     }
 }
 

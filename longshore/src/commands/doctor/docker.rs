@@ -74,15 +74,25 @@ fn limits(info: &EngineInfo) -> Vec<Check> {
     info.unenforced.iter().map(warning).collect()
 }
 
-/// Checks whether a worker that runs as this user can reuse containers between steps that start from the same files
-/// (`docs/internals/decisions/siblings.md`).
-async fn siblings(engine: &DockerEngine, is_supervised: bool) -> Check {
-    let reset = match runtime() {
+/// Whether a worker that runs as this user can give containers roots of its own (`docs/internals/decisions/roots.md`).
+async fn try_roots(engine: &DockerEngine, is_supervised: bool) -> Result<(), String> {
+    match runtime() {
         Some(runtime) => Err(format!("containers run under {runtime}")),
-        None if is_supervised => engine.try_reset().await,
+        None if is_supervised => engine.try_roots().await,
         None => Err("containers have no supervisor".to_owned()),
+    }
+}
+
+/// `roots` is `None` if the operator has turned them off.
+fn siblings(roots: Option<&Result<(), String>>) -> Check {
+    let Some(roots) = roots else {
+        return Check::new(
+            "fan-out",
+            CheckState::Ok,
+            "each child and row gets a new container, as LONGSHORE_SNAPSHOTS says",
+        );
     };
-    match reset {
+    match roots {
         Ok(()) => Check::new("fan-out", CheckState::Ok, "children and rows share containers"),
         Err(because) => {
             Check::new("fan-out", CheckState::Warning, format!("each child and row gets a new container: {because}"))
@@ -111,8 +121,7 @@ async fn containers(engine: &DockerEngine) -> Vec<Check> {
     let worker = format!("{WORKER_PREFIX}{}", RunId::new()).parse().expect("a word and a run's id make a worker id");
     let duty = WorkerSetup {
         namespaces: 0,
-        uses_viewer: WorkerSetup::is_unprivileged(),
-        exchanges: std::env::var_os("LONGSHORE_SNAPSHOTS").is_none_or(|how| how != "commit"),
+        switches_roots: std::env::var_os("LONGSHORE_SNAPSHOTS").is_none_or(|how| how != "commit"),
         ..WorkerSetup::new(worker, dir.path().to_owned(), TIMEOUT)
     };
     match tokio::time::timeout(TIMEOUT, try_containers(engine, duty)).await {
@@ -137,13 +146,13 @@ fn commands(mode: ExecMode) -> Check {
     }
 }
 
-async fn snapshots(engine: &DockerEngine, may_exchange: bool) -> Check {
+fn snapshots(roots: Option<&Result<(), String>>) -> Check {
     let name = "snapshots";
-    if !may_exchange {
+    let Some(roots) = roots else {
         return Check::new(name, CheckState::Ok, "copied by `docker commit`, as LONGSHORE_SNAPSHOTS says");
-    }
-    match engine.try_exchange().await {
-        Ok(()) => Check::new(name, CheckState::Ok, "made by exchange, without copying files"),
+    };
+    match roots {
+        Ok(()) => Check::new(name, CheckState::Ok, "kept as the worker's own layers, without copying files"),
         Err(because) => {
             Check::new(name, CheckState::Warning, format!("copied by `docker commit`, which is slower: {because}"))
                 .hint("steps work all the same; see \"Snapshots\" in docs/containers.md")
@@ -167,12 +176,12 @@ async fn network(engine: &DockerEngine) -> Check {
 }
 
 async fn try_containers(engine: &DockerEngine, duty: WorkerSetup) -> Result<Vec<Check>, EngineError> {
-    let may_exchange = duty.exchanges;
+    let switches_roots = duty.switches_roots;
     engine.begin(duty).await?;
     let mode = engine.exec_mode().await;
-    let snapshots = snapshots(engine, may_exchange).await;
+
     let is_supervised = matches!(mode, Ok(ExecMode::Supervised));
-    let siblings = siblings(engine, is_supervised).await;
+    let roots = if switches_roots { Some(try_roots(engine, is_supervised).await) } else { None };
     let network = if is_supervised {
         network(engine).await
     } else {
@@ -184,5 +193,5 @@ async fn try_containers(engine: &DockerEngine, duty: WorkerSetup) -> Result<Vec<
     if let Err(error) = engine.remove_dead(|worker, has_exited| has_exited && is_doctors(worker)).await {
         tracing::debug!(%error, "cannot remove the container left by a killed `longshore doctor`");
     }
-    Ok(vec![commands(mode?), snapshots, network, siblings])
+    Ok(vec![commands(mode?), snapshots(roots.as_ref()), network, siblings(roots.as_ref())])
 }

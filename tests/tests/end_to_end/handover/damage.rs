@@ -1,10 +1,8 @@
 //! A snapshot whose layer is deleted from the Engine's disk between two of its children.
 
-use std::path::Path;
-
 use longshore_core::view::RunOutcome;
 use longshore_tests::Fleet;
-use longshore_tests::engine::{docker, image_of};
+use longshore_tests::engine::{docker, top_layer};
 
 /// The step `reads` leaves its container for `last`.
 const PIPELINE: &str = r#"
@@ -23,20 +21,12 @@ steps:
 async fn a_snapshot_that_lost_its_layer_is_rebuilt_and_its_container_is_not_reused() {
     let fleet = Fleet::new().worker("one", 1).start().await;
     let engine = fleet.engine_of("one");
-    if docker(engine, &["info", "--format", "{{.Driver}}"]).trim() != "overlay2" {
-        // Skip the test, because this Docker image store does not report a layer's directory.
-        return fleet.check_and_stop().await;
-    }
-    // First delete the layer's files, then its whole directory. The Docker Engine reports the two cases differently.
+    // First delete the layer's files, then its whole directory.
     for levels_up in [0, 1] {
         let run = fleet.submit(PIPELINE).await;
         run.prints("waits", "waiting").await;
         let snapshot = run.step("parent").await.attempts[0].snapshot.clone().expect("a fork's parent is committed");
-        let files = docker(
-            engine,
-            &["inspect", "--format", "{{.GraphDriver.Data.UpperDir}}", &image_of(engine, snapshot.as_str())],
-        );
-        let files = Path::new(files.trim());
+        let files = top_layer(engine, snapshot.as_str());
         assert!(files.join("unique").exists(), "{}", files.display());
         std::fs::remove_dir_all(files.ancestors().nth(levels_up).expect("it has a parent")).expect("removable");
         docker(engine, &["exec", "--detach", &run.container("waits").await, "sh", "-c", "echo > /dev/shm/go"]);

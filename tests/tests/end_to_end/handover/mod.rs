@@ -33,13 +33,13 @@ async fn random_chains_have_the_same_files_and_output_parked_and_restored() {
         let image = actor::image(fleet.engine_of("one"), chain.flavour);
         let parked = fleet.submit(&chain.pipeline(&image, &json!({}))).await;
         let restored = fleet.submit(&chain.pipeline(&image, &json!({ "snapshot": "always" }))).await;
-        let exchanged = fleet.submit(&chain.pipeline(&image, &json!({ "fresh": true }))).await;
-        exchanged.settles(RunOutcome::Passed).await;
+        let stacked = fleet.submit(&chain.pipeline(&image, &json!({ "fresh": true }))).await;
+        stacked.settles(RunOutcome::Passed).await;
         let views = (parked.settles(RunOutcome::Passed).await, restored.settles(RunOutcome::Passed).await);
 
         for step in chain.steps() {
             let parked = parked.log(&step).await;
-            let others = [restored.log(&step).await, exchanged.log(&step).await];
+            let others = [restored.log(&step).await, stacked.log(&step).await];
             if let Some(difference) = others.iter().find_map(|other| first_difference(&fleet, &parked, other)) {
                 differ.push(format!("SEED={seed}, step {step}: {difference}\n{chain:#?}"));
                 break;

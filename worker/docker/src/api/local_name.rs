@@ -1,4 +1,4 @@
-//! An image with exchanged layers works only on its own Engine. It has its snapshot's name with a suffix, so that
+//! An image with [exchanged](crate::images::exchanged) layers works only on its own Engine. It has its snapshot's name with a suffix, so that
 //! neither a person nor a released worker takes it for an ordinary image.
 
 use longshore_protocol::SnapshotId;

@@ -135,7 +135,12 @@ fn step_config(spec: &ContainerSpec) -> HostConfig {
 
 /// Returns the user who runs a container's first command, or `None` if that user is root.
 pub(crate) fn unprivileged_user<'a>(spec: &'a ContainerSpec, image: Option<&'a ImageConfig>) -> Option<&'a str> {
-    let user = spec.command.user.as_deref().filter(|user| !user.is_empty()).or_else(|| image?.user.as_deref())?;
+    unprivileged(spec.command.user.as_deref(), image.and_then(|image| image.user.as_deref()))
+}
+
+/// Like [`unprivileged_user`], for the users that a step and its image name.
+pub(crate) fn unprivileged<'a>(of_step: Option<&'a str>, of_image: Option<&'a str>) -> Option<&'a str> {
+    let user = of_step.filter(|user| !user.is_empty()).or(of_image)?;
     (!matches!(user, "" | "0" | "root")).then_some(user)
 }
 

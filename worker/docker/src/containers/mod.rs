@@ -10,7 +10,7 @@ mod stop;
 
 pub(crate) use self::create::{
     CPU_PERIOD_US, NO_PIDS_LIMIT, OOM_SCORE_OF_STEPS, cpu_quota, create, create_error, direct_body, host_config,
-    own_network, supervised_body, unprivileged_user,
+    own_network, supervised_body, unprivileged, unprivileged_user,
 };
 pub(crate) use self::ipv6::Ipv6;
 pub(crate) use self::layer::{has_own_root, layer_of};

@@ -35,6 +35,7 @@ impl Commands for DockerEngine {
 
     async fn start(&self, container: &ContainerName, command: &CommandSpec) -> Result<Running, EngineError> {
         recovery::before_use(&self.parts).await?;
+        self.parts.supervisors.check_unsealed(container)?;
         in_its_way!(self.start(container, command))
     }
 

@@ -1,21 +1,35 @@
 //! Implements the traits [`Containers`], [`Reuse`] and [`Services`] for a Docker Engine.
 
 use std::collections::HashSet;
+use std::path::Path;
 
 use longshore_engine::{
     Adopted, Cleaned, ContainerName, ContainerSpec, Containers, Created, EngineError, Probed, Reset, Reuse,
-    ServiceExit, Services,
+    ServiceExit, Services, SnapshotForm,
 };
+use longshore_protocol::SnapshotId;
 use longshore_protocol::features::{Probe, Service};
 use longshore_protocol::job::Resources;
 use longshore_protocol::output::Offsets;
 
-use crate::{DockerEngine, containers, lifecycle, recovery, volumes};
+use crate::snapshots::is_stack;
+use crate::{DockerEngine, containers, lifecycle, recovery, stacks, volumes};
 
 impl Containers for DockerEngine {
     async fn create(&self, spec: &ContainerSpec) -> Result<Created, EngineError> {
         recovery::before_use(&self.parts).await?;
-        lifecycle::create(&self.parts, spec).await
+        if let Some(created) = Box::pin(lifecycle::create(&self.parts, spec)).await? {
+            return Ok(created);
+        }
+        let reason = "its layers are the worker's own, and this container cannot run on those".to_owned();
+        let unfit = EngineError::NoImage { reference: spec.image.clone(), reason };
+        if is_stack(&spec.image) {
+            return Err(unfit);
+        }
+        let scratch = self.parts.supervisors.scratch().map_or_else(|_| std::env::temp_dir(), Path::to_owned);
+        Box::pin(stacks::ensure_form(&self.parts, &SnapshotId(spec.image.clone()), SnapshotForm::Ordinary, &scratch))
+            .await?;
+        Box::pin(lifecycle::create(&self.parts, spec)).await?.ok_or(unfit)
     }
 
     async fn adopt(&self, container: &ContainerName, have: Offsets) -> Result<Adopted, EngineError> {
@@ -41,6 +55,16 @@ impl Reuse for DockerEngine {
 
     async fn reset(&self, container: &ContainerName) -> Result<Reset, EngineError> {
         self.parts.supervisors.reset(container).await
+    }
+
+    async fn switch(
+        &self,
+        container: &ContainerName,
+        image: &str,
+        form: SnapshotForm,
+        user: Option<&str>,
+    ) -> Result<bool, EngineError> {
+        Box::pin(lifecycle::switch(&self.parts, container, image, form, user)).await
     }
 
     async fn ping(&self, container: &ContainerName) -> Result<(), EngineError> {

@@ -36,7 +36,7 @@ impl Host for DockerEngine {
     async fn begin(&self, duty: WorkerSetup) -> Result<(), EngineError> {
         self.parts.api.set_worker(&duty.worker);
         Box::pin(recovery::at_start(&self.parts, &duty.dir)).await?;
-        Box::pin(self.parts.supervisors.resume_roots(&duty.dir)).await?;
+
         if duty.runtime.is_some() {
             return Box::pin(setup::begin_under_runtime(&self.parts, duty)).await;
         }
@@ -69,7 +69,7 @@ impl Host for DockerEngine {
     }
 
     async fn holds(&self, worker: &WorkerId) -> Result<bool, EngineError> {
-        traces::holds(&self.parts.api, worker).await
+        traces::holds(&self.parts, worker).await
     }
 
     async fn disk_usage(&self) -> Result<Option<DiskUsage>, EngineError> {

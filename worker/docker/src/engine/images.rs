@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 
 use crate::api::REMOVE_FILES;
 use crate::api::errors::lacks_layer;
-use crate::{DockerEngine, recovery};
+use crate::{DockerEngine, recovery, stacks};
 
 impl Images for DockerEngine {
     async fn ensure_image(&self, reference: &str) -> Result<Image, EngineError> {
@@ -33,8 +33,7 @@ impl Images for DockerEngine {
     }
 
     async fn entrypoint(&self, image: &str) -> Result<Entrypoint, EngineError> {
-        let no_image = || EngineError::NoImage { reference: image.to_owned(), reason: "it is not here".to_owned() };
-        let config = self.parts.api.inspect_image(image).await?.ok_or_else(no_image)?.config.unwrap_or_default();
+        let config = Box::pin(self.parts.snapshots.resolve(image)).await?.0.config.unwrap_or_default();
         Ok(Entrypoint {
             program: config.entrypoint.unwrap_or_default(),
             default_arguments: config.cmd.unwrap_or_default(),
@@ -44,7 +43,11 @@ impl Images for DockerEngine {
     async fn find_image(&self, reference: &str) -> Result<Option<Layered>, EngineError> {
         recovery::before_use(&self.parts).await?;
         // Report an image that has lost a layer as missing, because it can be neither pushed nor run.
-        match self.parts.images.find(reference).await {
+        let found = match self.parts.snapshots.stack(reference).await? {
+            Some(stack) => Box::pin(stacks::describe(&self.parts, &stack)).await,
+            None => self.parts.images.find(reference).await,
+        };
+        match found {
             Err(error) if lacks_layer(&error) => Ok(None),
             Ok(Some(image)) => Ok(self.parts.storage.lost(&image.layers).await?.is_none().then_some(image)),
             found => found,

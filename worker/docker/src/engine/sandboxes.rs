@@ -60,10 +60,7 @@ impl Sandboxes for DockerEngine {
 
     async fn commit_held(&self, container: &ContainerName, snapshot: &SnapshotId) -> Result<Committed, EngineError> {
         let inspected = self.parts.api.inspect(container.as_str()).await?;
-        self.parts
-            .snapshots
-            .commit_files(&self.parts.supervisors, container, inspected, snapshot, SnapshotForm::Fastest)
-            .await
+        self.parts.snapshots.commit_files(container, inspected, snapshot, SnapshotForm::Fastest).await
     }
 }
 

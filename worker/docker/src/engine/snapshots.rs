@@ -10,27 +10,16 @@ use longshore_engine::{Committed, ContainerName, EngineError, Layers, SnapshotFo
 use longshore_protocol::SnapshotId;
 use tokio::sync::mpsc;
 
-use crate::api::errors::lacks_layer;
-use crate::{DockerEngine, containers, exchange, layers, recovery, snapshots, switched};
+use crate::{DockerEngine, layers, recovery, stacks};
 
 impl Snapshots for DockerEngine {
     async fn commit(&self, container: &ContainerName, snapshot: &SnapshotId) -> Result<Committed, EngineError> {
         recovery::before_use(&self.parts).await?;
-        let parts = &self.parts;
-        let inspected = parts.api.inspect(container.as_str()).await?;
-        snapshots::check_idle(&parts.supervisors, container, &inspected).await?;
-        if containers::has_own_root(&inspected) {
-            return switched::commit(parts, container, &inspected, snapshot).boxed().await;
-        }
-        parts
-            .snapshots
-            .commit_files(&parts.supervisors, container, inspected, snapshot, SnapshotForm::Fastest)
-            .boxed()
-            .await
+        stacks::commit(&self.parts, container, snapshot).boxed().await
     }
 
     fn expect_snapshot(&self, container: &ContainerName) {
-        exchange::expect(&self.parts, container);
+        self.parts.supervisors.sync_while_writing(container);
     }
 
     async fn seal(
@@ -41,27 +30,24 @@ impl Snapshots for DockerEngine {
         scratch: &Path,
     ) -> Result<Committed, EngineError> {
         recovery::before_use(&self.parts).await?;
-        exchange::seal(&self.parts, container, snapshot, form, scratch).boxed().await
+        stacks::seal(&self.parts, container, snapshot, form, scratch).boxed().await
     }
 
-    async fn make_ordinary(&self, snapshot: &SnapshotId, scratch: &Path) -> Result<(), EngineError> {
+    async fn ensure_form(&self, snapshot: &SnapshotId, form: SnapshotForm, scratch: &Path) -> Result<(), EngineError> {
         recovery::before_use(&self.parts).await?;
-        exchange::make_ordinary(&self.parts, snapshot, scratch).boxed().await
+        stacks::ensure_form(&self.parts, snapshot, form, scratch).boxed().await
     }
 
     async fn snapshot_exists(&self, snapshot: &SnapshotId) -> Result<bool, EngineError> {
-        match self.parts.api.inspect_image(snapshot.as_str()).await {
-            Err(error) if lacks_layer(&error) => Ok(true),
-            found => Ok(found?.is_some()),
-        }
+        self.parts.snapshots.exists(snapshot).boxed().await
     }
 
     async fn snapshots(&self) -> Result<Vec<SnapshotId>, EngineError> {
-        snapshots::list(&self.parts.api).await
+        self.parts.snapshots.list().boxed().await
     }
 
     async fn watch_snapshots(&self) -> Result<SnapshotWatch, EngineError> {
-        snapshots::watch(&self.parts.api).await
+        self.parts.snapshots.watch().boxed().await
     }
 
     async fn touch_snapshot(&self, snapshot: &SnapshotId) -> Result<(), EngineError> {
@@ -73,7 +59,7 @@ impl Snapshots for DockerEngine {
     }
 
     async fn remove_snapshot(&self, snapshot: &SnapshotId) -> Result<(), EngineError> {
-        self.parts.snapshots.remove(snapshot).await
+        self.parts.snapshots.remove(snapshot).boxed().await
     }
 }
 
@@ -93,19 +79,19 @@ impl Layers for DockerEngine {
         index: usize,
         format: LayerFormat,
     ) -> Result<Option<LayerReader>, EngineError> {
-        exchange::pack_layer(&self.parts, image, index, format).boxed().await
+        stacks::pack_layer(&self.parts, image, index, format).boxed().await
     }
 
-    async fn origins(&self, image: &Layered) -> Result<Vec<Digest>, EngineError> {
-        exchange::origins(&self.parts, image).boxed().await
+    fn origins<'a>(&self, image: &'a Layered) -> &'a [Digest] {
+        stacks::origins(image)
     }
 
     async fn find_copies(&self, origins: &[Digest]) -> Result<Vec<Digest>, EngineError> {
-        exchange::find_copies(&self.parts, origins).boxed().await
+        stacks::find_copies(&self.parts, origins).boxed().await
     }
 
     async fn restore(&self, restore: Restore<'_>, pieces: mpsc::Receiver<LayerPiece>) -> Result<(), EngineError> {
-        exchange::restore(&self.parts, restore, pieces).boxed().await
+        stacks::restore(&self.parts, restore, pieces).boxed().await
     }
 
     async fn layers_present(&self, layers: &[Digest], hints: &[String], route: Route) -> Result<Present, EngineError> {

@@ -76,7 +76,7 @@ impl Images {
             Ok(reference) => self.inspect_verified(reference).await?,
             Err(_) => return Ok(None),
         };
-        Ok(found.and_then(|found| layered::describe(found, reference.as_ref().ok())))
+        Ok(found.and_then(|found| layered::describe_as(found, reference.as_ref().ok())))
     }
 
     /// Whether a local image was pulled from its registry, which its digest normally shows. The containerd store also

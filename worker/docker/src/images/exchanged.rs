@@ -1,4 +1,5 @@
-//! The labels that mark an image with exchanged layers. A commit passes them on, like the layers themselves.
+//! The labels of an image with *exchanged* layers, which 0.4.0 has put into the Engine's directories under false ids. The
+//! Engine can run such an image, but not save it. A commit passes the labels on, like the layers themselves.
 
 use std::collections::HashMap;
 
@@ -7,9 +8,6 @@ use longshore_engine::ImageId;
 use longshore_engine::layers::OrdinaryBase;
 
 pub(super) const LABEL: &str = "longshore.exchanged-above";
-
-/// Marks an image that keeps the blobs of its ordinary base. The images of 0.4.0 do not.
-pub(super) const KEEPS_BASE: &str = "longshore.keeps-base";
 
 /// The ordinary image below an image's exchanged layers. `None` if it has no such layers.
 pub(crate) fn base_of(config: Option<&ImageConfig>) -> Option<OrdinaryBase> {
@@ -22,17 +20,7 @@ pub(super) fn base_in(labels: &HashMap<String, String>) -> Option<OrdinaryBase> 
     Some(OrdinaryBase { id: (!id.is_empty()).then(|| ImageId(id.to_owned())), layers: layers.parse().ok()? })
 }
 
-pub(crate) fn mark(config: &mut ImageConfig, base: &OrdinaryBase) {
-    let id = base.id.as_ref().map_or("", |id| &id.0);
-    let labels = config.labels.get_or_insert_default();
-    labels.insert(LABEL.to_owned(), format!("{} {id}", base.layers));
-    labels.insert(KEEPS_BASE.to_owned(), "true".to_owned());
-}
-
 pub(crate) fn unmarked(mut config: ImageConfig) -> ImageConfig {
-    config.labels.take_if(|labels| {
-        labels.remove(KEEPS_BASE);
-        labels.remove(LABEL).is_some() && labels.is_empty()
-    });
+    config.labels.take_if(|labels| labels.remove(LABEL).is_some() && labels.is_empty());
     config
 }

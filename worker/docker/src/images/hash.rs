@@ -7,9 +7,13 @@ use serde_json::{Value, json};
 
 /// Converts the Engine's inspect response into an [`Image`]. Returns `None` if the response has no image id.
 pub(super) fn describe(found: ImageInspect) -> Option<Image> {
-    let layers = found.root_fs.and_then(|root| root.layers).unwrap_or_default();
-    let content = json!({"layers": layers, "config": normalized(&found.config.unwrap_or_default())});
-    Some(Image { id: ImageId(found.id?), hash: ImageHash::of(content.to_string().as_bytes()) })
+    Some(Image { hash: of(&found), id: ImageId(found.id?) })
+}
+
+pub(crate) fn of(image: &ImageInspect) -> ImageHash {
+    let layers = image.root_fs.as_ref().and_then(|root| root.layers.as_deref()).unwrap_or_default();
+    let content = json!({"layers": layers, "config": normalized(&image.config.clone().unwrap_or_default())});
+    ImageHash::of(content.to_string().as_bytes())
 }
 
 /// Returns the configuration without fields that are empty or have their default value. Some Engines write such fields,

@@ -11,15 +11,20 @@ use super::{exchanged, hash};
 /// Describes an image by its layers and configuration. The configuration is rebuilt from the inspect response, because
 /// only a full `docker save` has the original. An image made from this description gets a different Docker image id,
 /// but the same content [hash].
-pub(super) fn describe(found: ImageInspect, reference: Option<&Reference>) -> Option<Layered> {
+pub(crate) fn describe(found: ImageInspect) -> Option<Layered> {
+    describe_as(found, None)
+}
+
+/// Like [`describe`], with the image's digest in the repository of `reference`.
+pub(super) fn describe_as(found: ImageInspect, reference: Option<&Reference>) -> Option<Layered> {
     let mut digests = found.repo_digests.iter().flatten().filter_map(|text| Reference::parse(text).ok());
     let digest = digests.find(|known| reference.is_some_and(|asked| asked.name() == known.name()));
     let digest = digest.map(|known| known.version().to_owned());
     let layers = diff_ids(&found)?;
     let created = found.created.as_deref().filter(|created| !created.is_empty()).unwrap_or("1970-01-01T00:00:00Z");
     let config = config(&found, &exchanged::unmarked(found.config.clone().unwrap_or_default()), &layers, created);
-    let exchanged_above = exchanged::base_of(found.config.as_ref());
-    Some(Layered { digest, image: hash::describe(found)?, layers, config, exchanged_above })
+    let ordinary_base = exchanged::base_of(found.config.as_ref());
+    Some(Layered { digest, image: hash::describe(found)?, layers, config, ordinary_base })
 }
 
 pub(crate) fn diff_ids(found: &ImageInspect) -> Option<Vec<Digest>> {
@@ -28,7 +33,7 @@ pub(crate) fn diff_ids(found: &ImageInspect) -> Option<Vec<Digest>> {
 }
 
 /// The OCI configuration of an image for the platform of `found`.
-pub(crate) fn config(found: &ImageInspect, settings: &ImageConfig, layers: &[Digest], created: &str) -> Bytes {
+fn config(found: &ImageInspect, settings: &ImageConfig, layers: &[Digest], created: &str) -> Bytes {
     let mut config = json!({
         "architecture": found.architecture,
         "os": found.os,

@@ -7,7 +7,7 @@ mod credentials;
 mod damage;
 mod empty;
 pub(crate) mod exchanged;
-mod hash;
+pub(crate) mod hash;
 pub(crate) mod layered;
 mod pull;
 mod reference;

@@ -139,7 +139,7 @@ impl Repairs {
     /// The ids of the snapshots of 0.4.0 whose base image is gone.
     async fn orphans(&self) -> Result<Vec<String>, EngineError> {
         let mut orphans = Vec::new();
-        for image in self.api.filter_images(&[("label", exchanged::LABEL), ("label!", exchanged::KEEPS_BASE)]).await? {
+        for image in self.api.filter_images(&[("label", exchanged::LABEL)]).await? {
             let Some(ImageId(base)) = base_of(&image) else { continue };
             if self.api.inspect_image(&base).await?.is_none() {
                 orphans.push(image.id);
@@ -207,7 +207,9 @@ impl Repairs {
         let names = names.iter().filter(|name| *name != id);
         let names: Vec<_> = names.filter_map(|name| Reference::parse(name).ok()).collect();
         let mut repositories: BTreeSet<_> = names.iter().map(Reference::name).collect();
-        repositories.retain(|name| !name.starts_with("docker.io/longshore/"));
+        repositories.retain(|name| {
+            !name.starts_with("docker.io/longshore/") && !name.starts_with("docker.io/library/longshore-")
+        });
         if repositories.is_empty() {
             repositories.insert(wanted.name());
         }

@@ -76,7 +76,7 @@ pub(crate) async fn load_present(api: &Api, image_name: &str, layers: &[Digest])
     answered(answer).await
 }
 
-pub(super) async fn answered(answer: AbortOnDropHandle<Result<(), EngineError>>) -> Result<(), EngineError> {
+async fn answered(answer: AbortOnDropHandle<Result<(), EngineError>>) -> Result<(), EngineError> {
     answer.await.map_err(|error| errors::refused("load", 500, error.to_string()))?
 }
 

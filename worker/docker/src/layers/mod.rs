@@ -3,11 +3,10 @@
 //! 1. [`storage`] knows how the Engine stores images, and chooses how to read and load layers;
 //! 2. [`overlay`] reads a layer from overlay2's own directories, [`saved`](crate::images::saved) from a `docker save`;
 //! 3. [`mod@load`] streams an archive into a [`request`] of `docker load`, which [`next_load`] may have opened;
-//! 4. [`on_present`] loads an image without sending its lower layers. It may get its own from a [`tar`] reader.
+//! 4. [`tar`] reads a layer that is packed from a directory.
 
 mod load;
 mod next_load;
-mod on_present;
 mod overlay;
 mod request;
 mod storage;
@@ -15,6 +14,5 @@ mod tar;
 
 pub(super) use self::load::{load, load_present};
 pub(super) use self::next_load::NextLoad;
-pub(super) use self::on_present::{Below, NewLayer, load_above, load_on_present};
 pub(super) use self::storage::Storage;
 pub(super) use self::tar::{each_chunk, measure};

@@ -7,12 +7,10 @@ use bollard::query_parameters::ImportImageOptionsBuilder;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use longshore_engine::EngineError;
-use longshore_engine::layers::LayerReader;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::tar::each_chunk;
 use crate::api::{Api, errors};
 
 /// The timeout for a load, including the download. It allows for 100 GB at 30 MB a second.
@@ -71,12 +69,6 @@ impl Archive {
     pub(super) async fn file(&mut self, name: &str, content: Bytes) {
         self.begin(name, content.len() as u64).await;
         self.put(content).await;
-    }
-
-    pub(super) async fn file_from(&mut self, name: &str, bytes: u64, content: LayerReader) -> Result<(), EngineError> {
-        self.begin(name, bytes).await;
-        let out = self.out.clone();
-        each_chunk(content, (), move |(), chunk| out.blocking_send(chunk.into()).is_ok()).await
     }
 
     pub(super) async fn begin(&mut self, name: &str, bytes: u64) {

@@ -94,7 +94,7 @@ impl Storage {
                 found => found?,
             };
             // An image with exchanged layers cannot be saved.
-            let Some(found) = found.filter(|it| !needs_whole || it.exchanged_above.is_none()) else { continue };
+            let Some(found) = found.filter(|it| !needs_whole || it.ordinary_base.is_none()) else { continue };
             let count = Digest::shared(layers, &found.layers);
             if count > best.count {
                 best = Present { count, copy_from: needs_whole.then_some(found.image.id.0), ..best };

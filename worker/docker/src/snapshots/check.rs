@@ -91,7 +91,7 @@ pub(crate) fn check_holes(Survey { contents, stored_bytes }: &Survey) -> Result<
 }
 
 /// Refuses a layer that cannot be copied through a tar. Returns a note if the copy is larger than the original.
-fn assess(contents: &Contents) -> Result<Option<String>, EngineError> {
+pub(crate) fn assess(contents: &Contents) -> Result<Option<String>, EngineError> {
     let Contents { sparse, bytes, free, disk_bytes, .. } = contents;
     check_whiteouts(contents)?;
     let files: Vec<String> = sparse.iter().map(shown).collect();

@@ -11,7 +11,6 @@ use super::{check, config, flatten};
 use crate::api::{CONTAINERD_DRIVER, errors};
 use crate::containers::has_own_root;
 use crate::images::exchanged;
-use crate::supervised::Supervisors;
 
 impl Snapshots {
     /// The image from which a container was created.
@@ -28,20 +27,22 @@ impl Snapshots {
     /// Commits a container's files. The caller must ensure that nothing changes them meanwhile.
     pub(crate) async fn commit_files(
         &self,
-        supervisors: &Supervisors,
         container: &ContainerName,
         inspected: ContainerInspectResponse,
         snapshot: &SnapshotId,
         form: SnapshotForm,
     ) -> Result<Committed, EngineError> {
-        check_engines_root(container.as_str(), &inspected)?;
+        // The Engine does not see the files of such a container, and would commit it without them.
+        if has_own_root(&inspected) {
+            return Err(errors::refused("commit", 400, format!("{container} has a root of the worker's own")));
+        }
         let parent = self.parent_of(container.as_str(), &inspected).await?;
-        let checked = check::check(&self.api, supervisors, container, &inspected).await?;
+        let checked = check::check(&self.api, &self.supervisors, container, &inspected).await?;
         let draft = self.draft();
         let (repository, tag) = draft.repository_and_tag();
 
         let has_exchanged = exchanged::base_of(parent.config.as_ref()).is_some();
-        let is_flat = flatten::is_needed(&parent) || has_exchanged && form == SnapshotForm::Ordinary;
+        let is_flat = flatten::is_needed(&parent) || has_exchanged && form != SnapshotForm::Fastest;
         let began = Instant::now();
         let (made, files) = if is_flat {
             self.commit_flat(container.as_str(), &parent, repository, tag, checked.free).await?
@@ -64,25 +65,4 @@ impl Snapshots {
         let bytes = if inspected.driver.as_deref() == Some(CONTAINERD_DRIVER) { bytes.max(files) } else { bytes };
         Ok(Committed { bytes, note: checked.note, way: SnapshotWay::Ordinary })
     }
-}
-
-/// Refuses a container whose files the Engine does not see. A commit would succeed without them.
-pub(crate) fn check_engines_root(container: &str, inspected: &ContainerInspectResponse) -> Result<(), EngineError> {
-    if has_own_root(inspected) {
-        return Err(errors::refused("commit", 400, format!("{container} was created for resets")));
-    }
-    Ok(())
-}
-
-/// Refuses a container in which a command runs.
-pub(crate) async fn check_idle(
-    supervisors: &Supervisors,
-    container: &ContainerName,
-    inspected: &ContainerInspectResponse,
-) -> Result<(), EngineError> {
-    let is_running = match supervisors.is_running(container).await {
-        Some(running) => running?,
-        None => inspected.state.as_ref().and_then(|state| state.running) == Some(true),
-    };
-    if is_running { Err(errors::refused("commit", 400, format!("{container} still runs"))) } else { Ok(()) }
 }

@@ -3,6 +3,7 @@
 
 use longshore_engine::EngineError;
 use longshore_protocol::{SnapshotId, WorkerId};
+use longshore_supervisor::overlay::Removal;
 use uuid::Uuid;
 
 use super::remove::Snapshots;
@@ -11,14 +12,15 @@ use crate::images::sync_image;
 
 const DRAFTS: &str = "longshore-draft";
 
-/// A placeholder image is a draft with this word and its container's id instead of the random part.
+/// A *placeholder* of 0.4.0 is a draft with this word and half of its container's id instead of the random part. It may
+/// have the only copy of the container's files, so it is not abandoned while the container exists.
 const OF_CONTAINER: &str = ".of-";
 
 /// Where an image can be used, which decides its name.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reach {
     Anywhere,
-    /// The image has exchanged layers.
+    /// The image rests on layers that 0.4.0 has [exchanged](crate::images::exchanged).
     ThisEngine,
 }
 
@@ -38,15 +40,14 @@ impl Snapshots {
         Draft { snapshots: self, name, is_removed: false }
     }
 
-    /// The name of a container's placeholder image. It may have the only copy of the container's files, so it does not
-    /// count as abandoned while the container exists.
-    pub(crate) fn draft_of_container(&self, id: &str) -> String {
-        // Half of the id is enough for the Engine, and leaves room for the longest worker id in a tag.
-        format!("{DRAFTS}:{}{OF_CONTAINER}{}", self.api.worker(), &id[..id.len() / 2])
+    /// Whether 0.4.0 has left a placeholder for the container with this id.
+    pub(crate) async fn has_placeholder(&self, id: &str) -> Result<bool, EngineError> {
+        let name = format!("{DRAFTS}:{}{OF_CONTAINER}{}", self.api.worker(), &id[..id.len() / 2]);
+        Ok(self.api.inspect_exactly(&name).await?.is_some())
     }
 
     /// Gives an image, whose files must be on the disk, a snapshot's name. An older image of that snapshot is removed.
-    pub(crate) async fn give_name(&self, image: &str, snapshot: &SnapshotId, reach: Reach) -> Result<(), EngineError> {
+    async fn give_name(&self, image: &str, snapshot: &SnapshotId, reach: Reach) -> Result<(), EngineError> {
         let local = local_name(snapshot);
         let name = if reach == Reach::ThisEngine { &local } else { snapshot.as_str() };
         let _name = self.names.lock(vec![snapshot.clone()]).await;
@@ -61,6 +62,7 @@ impl Snapshots {
         {
             tracing::warn!(%snapshot, image = replaced, %error, "the replaced snapshot could not be removed");
         }
+        Box::pin(self.remove_stack(snapshot, Removal::Replaced)).await?;
         if reach == Reach::Anywhere { Box::pin(self.remove_name(&local)).await } else { Ok(()) }
     }
 

@@ -32,7 +32,7 @@ use crate::images::{exchanged, with_unstarted};
 
 /// The maximum number of layers in a snapshot. overlay2 allows 125, and other drivers at least as many. The remaining
 /// layers are left for users who build an image on top of a snapshot.
-const LAYERS_MAX: usize = 100;
+pub(crate) const LAYERS_MAX: usize = 100;
 
 /// An import needs an eighth more space than the files themselves, for directories and the Engine's file list.
 const OVERHEAD_DIVISOR: u64 = 8;

@@ -1,4 +1,5 @@
-//! Tracks the Engine's snapshots. This module lists them once, and then follows the Engine's events.
+//! Tracks the Engine's snapshots. This module lists them once, and then follows the Engine's events and the
+//! store's changes.
 //!
 //! With the containerd image store, a listing takes about 65 ms an image, and fails while images are removed. So there
 //! is one listing for each watch, and another only when events may have been missed.
@@ -8,17 +9,24 @@ use std::pin::pin;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bollard::errors::Error as ClientError;
-use bollard::models::{EventMessage, ImageInspect, ImageSummary};
+use bollard::models::{EventMessage, EventMessageTypeEnum, ImageInspect, ImageSummary};
 use bollard::query_parameters::EventsOptionsBuilder;
 use futures_util::stream::{BoxStream, StreamExt};
 use longshore_engine::{EngineError, SNAPSHOT_CHANGES_MAX, SnapshotChange, SnapshotWatch};
 use longshore_protocol::SnapshotId;
+use longshore_supervisor::overlay::Cursor;
 use tokio::sync::mpsc;
 
-use crate::api::{Api, ordinary_name};
+use super::remove::Snapshots;
+use crate::api::{Api, errors, ordinary_name};
+use crate::supervised::STORE_VOLUME;
 
-/// The Docker events that change an image's names. A commit that names its image produces a `tag` event.
-const ACTIONS: [&str; 4] = ["tag", "untag", "delete", "load"];
+/// The Docker events that change an image's names. A commit that names its image produces a `tag` event. The last one
+/// shows that another worker has created the store.
+const ACTIONS: [&str; 5] = ["tag", "untag", "delete", "load", "create"];
+
+/// How often the store is asked what other workers have changed. They report it in their own heartbeats meanwhile.
+const STORE_EVERY: Duration = Duration::from_millis(500);
 
 /// The most events that are handled in one batch. It is enough for the removal of a whole chain of snapshots.
 const EVENTS_MAX: usize = 64;
@@ -33,8 +41,43 @@ const WATCH: Duration = Duration::from_hours(1);
 
 type Events = BoxStream<'static, Vec<Result<EventMessage, ClientError>>>;
 
-pub(crate) async fn list(api: &Api) -> Result<Vec<SnapshotId>, EngineError> {
-    Ok(Names::of(newest_first(api).await?).0)
+impl Snapshots {
+    /// Lists all snapshots, newest first.
+    pub(crate) async fn list(&self) -> Result<Vec<SnapshotId>, EngineError> {
+        Ok(self.list_with_positions().await?.0)
+    }
+
+    async fn list_with_positions(&self) -> Result<(Vec<SnapshotId>, Names, Cursor), EngineError> {
+        // List the store first. A snapshot that becomes ordinary is an image before it leaves the store.
+        let mut stored = Box::pin(self.inventory()).await?;
+        let (images, names) = Names::of(newest_first(&self.api).await?);
+        stored.snapshots.sort_by_key(|(_, used_at_ms)| std::cmp::Reverse(*used_at_ms));
+        let stacks = stored.snapshots.into_iter().map(|(name, _)| SnapshotId(name));
+        let here = stacks.filter(|snapshot| !names.0.contains_key(snapshot)).chain(images).collect();
+        Ok((here, names, stored.cursor))
+    }
+
+    pub(crate) async fn watch(&self) -> Result<SnapshotWatch, EngineError> {
+        let mut events = events(&self.api);
+        let mut early = BTreeSet::new();
+        // Read the events while the listing runs, so that no change during the listing is missed.
+        let mut listing = pin!(self.list_with_positions());
+        let (here, names, cursor) = loop {
+            tokio::select! {
+                found = &mut listing => break found?,
+                some = events.next() => early.extend(changed(&self.api, some)?),
+            }
+        };
+        let (changes, receiver) = mpsc::channel(SNAPSHOT_CHANGES_MAX);
+        let watch = Watch { snapshots: self.clone(), names, cursor, changes };
+        let life = self.api.life().clone();
+        tokio::spawn(async move {
+            if let Some(Err(error)) = life.run_until_cancelled(Box::pin(watch.follow(events, early))).await {
+                tracing::debug!(%error, "the watch of the snapshots was interrupted");
+            }
+        });
+        Ok(SnapshotWatch { here, changes: receiver })
+    }
 }
 
 async fn newest_first(api: &Api) -> Result<Vec<ImageSummary>, EngineError> {
@@ -43,78 +86,94 @@ async fn newest_first(api: &Api) -> Result<Vec<ImageSummary>, EngineError> {
     Ok(found)
 }
 
-pub(crate) async fn watch(api: &Api) -> Result<SnapshotWatch, EngineError> {
-    let mut events = events(api);
-    let mut early = Vec::new();
-    // Read the events while the listing runs, so that no change during the listing is missed.
-    let mut listing = pin!(newest_first(api));
-    let found = loop {
-        tokio::select! {
-            found = &mut listing => break found?,
-            some = events.next() => early.extend(changed(api, some)?),
-        }
-    };
-    let (here, names) = Names::of(found);
-    let (changes, receiver) = mpsc::channel(SNAPSHOT_CHANGES_MAX);
-    let api = api.clone();
-    tokio::spawn(async move {
-        let followed = api.life().run_until_cancelled(follow(&api, events, early, names, &changes)).await;
-        if let Some(Err(error)) = followed {
-            tracing::debug!(%error, "the Engine's event stream was interrupted");
-        }
-    });
-    Ok(SnapshotWatch { here, changes: receiver })
-}
-
 fn events(api: &Api) -> Events {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().saturating_sub(CLOCKS_APART);
-    let filters = HashMap::from([("type", vec!["image"]), ("event", ACTIONS.to_vec())]);
+    let filters = HashMap::from([("type", vec!["image", "volume"]), ("event", ACTIONS.to_vec())]);
     let options = EventsOptionsBuilder::new().since(&since.as_secs().to_string()).filters(&filters).build();
     api.client().events(Some(options)).ready_chunks(EVENTS_MAX).boxed()
 }
 
-/// The ids of the images that some events are about.
+/// The ids of the images that some events are about, and the store's name if it was created.
 fn changed(api: &Api, events: Option<Vec<Result<EventMessage, ClientError>>>) -> Result<BTreeSet<String>, EngineError> {
     let ids = events.ok_or_else(|| api.lost("its event stream ended"))?.into_iter().filter_map(|event| match event {
-        Ok(event) => event.actor.and_then(|actor| actor.id).map(Ok),
+        Ok(event) => {
+            let is_image = event.typ != Some(EventMessageTypeEnum::VOLUME);
+            event.actor.and_then(|actor| actor.id).filter(|id| is_image || id == STORE_VOLUME).map(Ok)
+        }
         Err(error) => Some(Err(api.error("events", error))),
     });
     ids.collect()
 }
 
-/// Reports changes until a new listing is needed, or nobody listens.
-async fn follow(
-    api: &Api,
-    mut events: Events,
-    early: Vec<String>,
-    mut names: Names,
-    changes: &mpsc::Sender<SnapshotChange>,
-) -> Result<(), EngineError> {
-    let mut ids: BTreeSet<String> = early.into_iter().collect();
-    let mut over = pin!(tokio::time::sleep(WATCH));
-    loop {
-        for id in std::mem::take(&mut ids) {
-            // Look up the image's current names, because the `untag` event of older Engines does not say which tag was
-            // removed. The current names are correct however old the event is.
-            let image = api.inspect_image(&id).await?;
-            for change in names.update(&id, image) {
-                // A snapshot that became ordinary has lost one image, and has another.
-                if let SnapshotChange::Removed(snapshot) = &change
-                    && let Some(other) = api.inspect_image(snapshot.as_str()).await?.and_then(|image| image.id)
-                {
-                    names.0.insert(snapshot.clone(), other);
-                    continue;
-                }
-                if changes.send(change).await.is_err() {
-                    return Ok(());
-                }
+struct Watch {
+    snapshots: Snapshots,
+    names: Names,
+    cursor: Cursor,
+    changes: mpsc::Sender<SnapshotChange>,
+}
+
+impl Watch {
+    /// Reports changes until a new listing is needed, or nobody listens.
+    async fn follow(mut self, mut events: Events, mut ids: BTreeSet<String>) -> Result<(), EngineError> {
+        let mut over = pin!(tokio::time::sleep(WATCH));
+        let mut ticks = tokio::time::interval(STORE_EVERY);
+        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        loop {
+            for id in std::mem::take(&mut ids) {
+                if id == STORE_VOLUME { self.read_store().await? } else { self.read_image(&id).await? }
+            }
+            tokio::select! {
+                () = self.changes.closed() => return Ok(()),
+                () = &mut over => return Ok(()),
+                some = events.next() => ids = changed(&self.snapshots.api, some)?,
+                _ = ticks.tick() => ids.extend(self.snapshots.supervisors.knows_store().then(|| STORE_VOLUME.to_owned())),
             }
         }
-        tokio::select! {
-            () = changes.closed() => return Ok(()),
-            () = &mut over => return Ok(()),
-            some = events.next() => ids = changed(api, some)?,
+    }
+
+    async fn read_image(&mut self, id: &str) -> Result<(), EngineError> {
+        // Look up the image's current names, because the `untag` event of older Engines does not say which tag was
+        // removed. The current names are correct however old the event is.
+        let api = &self.snapshots.api;
+        let image = api.inspect_image(id).await?;
+        if image.is_none() {
+            self.snapshots.remove_stacks_on(id).await?;
         }
+        for change in self.names.update(id, image) {
+            if let SnapshotChange::Removed(snapshot) = &change {
+                // A snapshot that became ordinary has lost one image, and has another.
+                if let Some(other) = api.inspect_image(snapshot.as_str()).await?.and_then(|image| image.id) {
+                    self.names.0.insert(snapshot.clone(), other);
+                    continue;
+                }
+                if self.snapshots.stack(snapshot.as_str()).await?.is_some() {
+                    continue;
+                }
+            }
+            // `follow` notices if nobody listens.
+            let _ = self.changes.send(change).await;
+        }
+        Ok(())
+    }
+
+    async fn read_store(&mut self) -> Result<(), EngineError> {
+        let since = self.cursor;
+        let found = match self.snapshots.supervisors.in_any_store(move |store| store.changes(since)).await? {
+            None if since == Cursor::default() => return Ok(()),
+            found => found.flatten(),
+        };
+        let found =
+            found.ok_or_else(|| errors::refused("layers", 500, "changes of the store were missed".to_owned()))?;
+        self.cursor = found.cursor;
+        for (name, exists) in found.snapshots {
+            let snapshot = SnapshotId(name);
+            if exists {
+                let _ = self.changes.send(SnapshotChange::Made(snapshot)).await;
+            } else if !self.names.0.contains_key(&snapshot) {
+                let _ = self.changes.send(SnapshotChange::Removed(snapshot)).await;
+            }
+        }
+        Ok(())
     }
 }
 

@@ -5,7 +5,7 @@
 //! 2. [`flatten`] merges the layers into one when there are too many, using a [`sieve`] for tars;
 //! 3. [`remove`] removes them, also those that a container still uses;
 //! 4. [`listing`] knows which there are, and [`usage`] when they were used;
-//! 5. [`placeholders`] holds what [`exchange`](crate::exchange) has prepared for each container.
+//! 5. [`stored`] finds those that are [stacks](crate::stacks) instead of images.
 
 mod check;
 mod commit;
@@ -13,16 +13,14 @@ mod config;
 mod draft;
 mod flatten;
 mod listing;
-mod placeholders;
 mod remove;
 mod sieve;
+mod stored;
 mod time_limit;
 mod usage;
 
-pub(crate) use self::check::{check_holes, check_names};
-pub(crate) use self::commit::{check_engines_root, check_idle};
+pub(crate) use self::check::{assess, check_holes, check_names};
 pub(crate) use self::draft::Reach;
-pub(crate) use self::flatten::is_needed as needs_flattening;
-pub(crate) use self::listing::{list, watch};
-pub(crate) use self::placeholders::Prepared;
+pub(crate) use self::flatten::{LAYERS_MAX, is_needed as needs_flattening};
 pub(crate) use self::remove::Snapshots;
+pub(crate) use self::stored::{has_form, is_stack, reference_of};

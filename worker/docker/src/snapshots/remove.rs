@@ -10,12 +10,13 @@ use bollard::query_parameters::RemoveImageOptionsBuilder;
 use longshore_engine::locks::Locks;
 use longshore_engine::{ContainerName, EngineError};
 use longshore_protocol::SnapshotId;
+use longshore_supervisor::overlay::Removal;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
-use super::placeholders::{Preparation, Preparations};
 use super::time_limit::TimeLimit;
 use crate::api::{Api, errors, local_name};
+use crate::supervised::Supervisors;
 
 /// The timeout for removing an image, which includes deleting its layers from the disk.
 const REMOVE: Duration = Duration::from_mins(2);
@@ -41,7 +42,7 @@ pub(crate) struct Snapshots {
     /// One lock for each snapshot. Without it, a snapshot that is tagged during its removal could get its name back.
     pub(super) names: Arc<Locks<SnapshotId>>,
     pub(super) time_limit: TimeLimit,
-    pub(super) preparations: Preparations,
+    pub(super) supervisors: Arc<Supervisors>,
     removed: Arc<Mutex<Removed>>,
 }
 
@@ -75,14 +76,8 @@ impl Removed {
 }
 
 impl Snapshots {
-    pub(crate) fn new(api: Api) -> Self {
-        Self {
-            api,
-            names: Arc::default(),
-            time_limit: TimeLimit::default(),
-            preparations: Arc::default(),
-            removed: Arc::default(),
-        }
+    pub(crate) fn new(api: Api, supervisors: Arc<Supervisors>) -> Self {
+        Self { api, names: Arc::default(), time_limit: TimeLimit::default(), supervisors, removed: Arc::default() }
     }
 
     /// Records that a container will stay for a long time, so its image cannot be deleted.
@@ -96,27 +91,20 @@ impl Snapshots {
         self.removed().held.remove(container);
     }
 
-    /// The preparation of a container's snapshot, which lasts until [`drop_placeholder`](Self::drop_placeholder).
-    pub(crate) fn preparation(&self, container: &str) -> Preparation {
-        self.preparations.lock().entry(container.to_owned()).or_default().clone()
-    }
-
-    /// Leaves a removed container's placeholder image to the next [`remove_unused`](Self::remove_unused).
-    pub(crate) async fn drop_placeholder(&self, container: &str) {
-        let Some(preparation) = self.preparations.lock().remove(container) else { return };
-        preparation.has_ended.cancel();
-        let image = preparation.prepared.lock().await.image.take();
-        self.removed().names.extend(image);
-    }
-
     /// Removes a snapshot's name, and the image unless something still needs it.
     pub(crate) async fn remove(&self, snapshot: &SnapshotId) -> Result<(), EngineError> {
         let _name = self.names.lock(vec![snapshot.clone()]).await;
+        // The images go even if the store is out of reach, because that may be for lack of space.
+        let stack = self.remove_stack(snapshot, Removal::Gone).await;
+        // Only a cached snapshot is made more than once, and so can be both a stack and an image.
+        if matches!(stack, Ok(true)) && !snapshot.is_cached() {
+            return Ok(());
+        }
         self.remove_name(&local_name(snapshot)).await?;
         self.remove_name(snapshot.as_str()).await?;
         // The image's last container may have been removed before the image got its `REMOVED` name, so try deleting the
         // image now.
-        self.remove_unused().await
+        self.remove_unused().await.and(stack.map(drop))
     }
 
     /// Removes one name, even if a container uses its image.

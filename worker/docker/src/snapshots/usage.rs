@@ -1,6 +1,6 @@
 //! Tracks when snapshots were last used (P27), by tagging them again when they are used. The Engine stores the time at
 //! which an image was last tagged. That time survives a restart of the worker, and is visible to all workers of the
-//! Engine.
+//! Engine. For a stack, the store has that time.
 
 use bollard::models::ImageInspect;
 use longshore_engine::EngineError;
@@ -15,6 +15,10 @@ use crate::api::local_name;
 impl Snapshots {
     /// Tags a snapshot again with its current name, which updates its time of last use.
     pub(crate) async fn touch(&self, snapshot: &SnapshotId) -> Result<(), EngineError> {
+        let name = snapshot.to_string();
+        if self.supervisors.in_any_store(|store| store.touch(name)).await? == Some(true) {
+            return Ok(());
+        }
         let _name = self.names.lock(vec![snapshot.clone()]).await;
         for name in [&local_name(snapshot), snapshot.as_str()] {
             match self.api.tag_image(name, name).await {
@@ -27,7 +31,9 @@ impl Snapshots {
 
     /// Lists the snapshots with their times of last use, least recently used first.
     pub(crate) async fn describe(&self) -> Result<Vec<SnapshotInfo>, EngineError> {
-        let mut found = Vec::new();
+        let stacks = Box::pin(self.inventory()).await?.snapshots.into_iter();
+        let mut found: Vec<_> =
+            stacks.map(|(id, used_at_ms)| SnapshotInfo { id: SnapshotId(id), used_at_ms }).collect();
         for listed in self.api.list_images("longshore/*").await? {
             let image = match self.api.inspect_image(&listed.id).await {
                 // A damaged snapshot gets no timestamps, so that it is evicted first.

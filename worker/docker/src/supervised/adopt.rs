@@ -28,6 +28,7 @@ impl Supervisors {
         let begun = self.begun()?;
         let name = container.as_str();
         let inspected = self.api.inspect(name).await?;
+        self.resume_root(name, &inspected);
         if inspected.state.and_then(|state| state.running) != Some(true) {
             return Err(EngineError::Gone { name: name.to_owned() });
         }

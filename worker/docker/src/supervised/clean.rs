@@ -9,6 +9,7 @@ use longshore_supervisor::wire::{self, Clean};
 use tokio::time::timeout;
 
 use super::link::Request;
+use super::roots::Rooted;
 use super::supervisors::{Supervised, Supervisors};
 
 /// The timeout for cleaning a container. The supervisor removes what a step left in volumes and memory: at worst a slow
@@ -19,9 +20,17 @@ impl Supervisors {
     /// Removes all that a command left behind, except its files.
     pub(crate) async fn clean(&self, container: &ContainerName) -> Result<Cleaned, EngineError> {
         let supervised = self.require(container).await?;
-        let sockets = match supervised.layer.clone() {
-            Some(layer) => blocking(move || Listing::of(&layer).ok()?.sockets).await,
-            None => None,
+        if let Err(error) = self.check_unsealed(container) {
+            return Ok(Cleaned::Unfit { because: error.to_string() });
+        }
+        self.stop_syncing(container.as_str());
+        let sockets = match (self.rooted(container.as_str()), supervised.layer) {
+            (Some(Rooted { holder, .. }), _) => match self.in_store(|store| store.list(holder)).await {
+                Ok(None) => return Ok(Cleaned::Unfit { because: "a snapshot has taken its files".to_owned() }),
+                listed => listed.ok().flatten().and_then(|listing| listing.sockets),
+            },
+            (None, Some(layer)) => blocking(move || Listing::of(&layer).ok()?.sockets).await,
+            (None, None) => None,
         };
         self.clean_listed(container, sockets).await
     }

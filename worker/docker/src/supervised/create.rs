@@ -98,7 +98,6 @@ impl Supervisors {
             probes = &[];
         }
         containers::create(&self.api, name, body).await?;
-        self.created.notify_waiters();
 
         match self.start_supervisor(begun, name, probes).await {
             Ok(connected) => {
@@ -181,6 +180,7 @@ impl Supervisors {
         let resources = Resources::default();
         Ok(Supervised {
             link,
+            id: inspected.id.unwrap_or_default(),
             pid,
             image,
             layer,

@@ -2,7 +2,6 @@
 //!
 //! ```text
 //! DIR/supervisor-<hash>        the binary of this version
-//! DIR/layers-home              where the Engine has its layers, once a container has got a root
 //! DIR/keys, DIR/empty          for another runtime: what the keys of containers follow from, and a directory to mount
 //! DIR/c/<short>/supervisor     the same file again: a container sees its own directory only
 //! DIR/*-ca.pem                 if the operator has CA certificates; linked into each container's directory
@@ -10,8 +9,8 @@
 //! DIR/c/<short>/out            since the worker has first extracted files
 //! DIR/c/<short>/net, open      since a command has first had a proxy
 //! DIR/c/<short>/key            under another runtime, until the supervisor has read it
-//! DIR/c/<short>/roots          the mount point of the worker's roots, if the container is to get one
-//! DIR/c/view/viewer            the program of the viewer, with its `sock`; likewise in `route` and `mount`
+//! DIR/c/<short>/roots          the mount point of the store of layers, if the container is to get one
+//! DIR/c/mount/helper           the program of the mounter, with its `sock`; likewise in `route`
 //! ```
 
 use std::collections::HashSet;
@@ -33,8 +32,8 @@ static BINARY: &[u8] = include_bytes!(env!("LONGSHORE_SUPERVISOR"));
 /// whole binary at startup would add a megabyte to an idle worker's memory use.
 const NAME: &str = env!("LONGSHORE_SUPERVISOR_NAME");
 
-/// The static binary of the [viewer](super::helper), also built by `build.rs`.
-static VIEWER: &[u8] = include_bytes!(env!("LONGSHORE_VIEWER"));
+/// The static binary of the [helpers](super::helper), also built by `build.rs`.
+static HELPER: &[u8] = include_bytes!(env!("LONGSHORE_HELPER"));
 
 /// The mode of the binary. Everybody can execute it, because in a user namespace a container's root is another user.
 const EXECUTABLE: u32 = 0o555;
@@ -74,6 +73,11 @@ impl Files {
         }
         remove_other_versions(dir, NAME);
         Ok(Self { binary, containers, keys: None, ca_bundles: &[] })
+    }
+
+    /// Only the paths, which is enough for a helper container.
+    pub(super) fn of_helpers(dir: &Path) -> Self {
+        Self { binary: dir.join(NAME), containers: dir.join("c"), keys: None, ca_bundles: &[] }
     }
 
     /// Makes supervisors authenticate with keys, which stay the same after a restart of the worker. Does blocking I/O.
@@ -167,10 +171,14 @@ impl Files {
     }
 
     /// Puts the program of the helpers into the directory of a helper's container, and listens there. Does blocking I/O.
-    pub(super) fn install_viewer(&self, container: &str) -> io::Result<UnixListener> {
+    pub(super) fn install_helper(&self, container: &str) -> io::Result<UnixListener> {
         self.make_dir(container)?;
         let dir = self.dir(container);
-        write_binary(VIEWER, &dir.join("viewer"), &dir.join("viewer.new"))?;
+        // Each start writes the program again, so it need not be synced.
+        let program = dir.join("helper");
+        remove_if_there(&program)?;
+        fs::write(&program, HELPER)?;
+        fs::set_permissions(program, Permissions::from_mode(EXECUTABLE))?;
         self.listen(container)
     }
 
@@ -222,7 +230,8 @@ impl Files {
     /// The containers' directories, by their short names. Does blocking I/O.
     pub(super) fn list(&self) -> io::Result<HashSet<String>> {
         let names = fs::read_dir(&self.containers)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
-        names.collect()
+        // The mounter may be starting at any time.
+        names.filter(|name| !name.as_ref().is_ok_and(|name| name == "mount")).collect()
     }
 
     /// Removes the directories in `listed` that belong to none of these containers. Does blocking I/O.

@@ -3,27 +3,31 @@
 use std::io;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use bollard::models::{ContainerCreateBody, HostConfig, Mount, MountBindOptions, MountType};
+use bollard::models::{ContainerCreateBody, HostConfig, Mount, MountType, MountVolumeOptions};
 use bollard::query_parameters::WaitContainerOptionsBuilder;
 use futures_util::StreamExt as _;
 use longshore_engine::EngineError;
 use longshore_protocol::job::Resources;
 use longshore_protocol::process::blocking;
-use longshore_supervisor::overlay::ROOTS;
+use longshore_supervisor::overlay::STORE_AT;
 use tokio::net::UnixListener;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
-use super::errors::broken;
+use super::errors::{broken, disk};
 use super::files::Files;
-use super::start::{Begun, MOUNTED_AT};
-use super::{roots, seccomp};
+use super::seccomp;
+use super::start::MOUNTED_AT;
 use crate::api::Api;
 use crate::containers;
 use crate::images::{EMPTY_IMAGE, ensure_empty_image};
+
+/// The volume that is the store of layers.
+pub(crate) const STORE_VOLUME: &str = "longshore-layers";
 
 /// With these capabilities a helper can read and create files of any owner, mode and type, with the overlay's
 /// `trusted.` attributes.
@@ -41,7 +45,7 @@ const CONNECT: Duration = Duration::from_secs(5);
 const ANSWER: Duration = Duration::from_secs(30);
 
 /// The minimum time between a failed start of the helper and the next try. An Engine that refuses a helper is likely to
-/// do so again, and each try delays a step.
+/// do so again, and each try delays a step. That does not apply to a helper that has worked before.
 const RETRY: Duration = Duration::from_mins(1);
 
 /// How long to wait for the helper to exit before it is killed. Normally it exits as soon as its socket closes, and the
@@ -49,21 +53,20 @@ const RETRY: Duration = Duration::from_mins(1);
 const END: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy)]
-pub(super) enum Role<'a> {
-    /// `longshore.<worker>.view` reads and exchanges the layers in this directory
-    /// (`docs/internals/decisions/exchange.md`).
-    Viewer(&'a Path),
+pub(super) enum Role {
     /// `longshore.<worker>.route` changes the network namespaces whose sockets the worker passes to it.
     Router,
-    /// `longshore.<worker>.mount` gives containers [new roots](super::roots) on the layers in this directory.
-    Mounter(&'a Path),
+    /// `longshore.<worker>.mount` is the [mounter](super::mounter).
+    Mounter,
 }
 
 #[derive(Default)]
 pub(super) struct Helper {
+    state: Mutex<HelperState>,
+    is_running: AtomicBool,
+    has_worked: AtomicBool,
     /// The container's name, from its first start.
     name: OnceLock<String>,
-    state: Mutex<HelperState>,
 }
 
 #[derive(Default)]
@@ -91,15 +94,29 @@ impl Helper {
         self.state.try_lock().is_ok_and(|state| matches!(*state, HelperState::Failed(at) if at.elapsed() <= RETRY))
     }
 
+    /// Whether the last claim has succeeded. The helper may have ended since.
+    pub(super) fn is_running(&self) -> bool {
+        self.is_running.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn has_worked(&self) -> bool {
+        self.has_worked.load(Ordering::Relaxed)
+    }
+
     /// Returns a connection to the helper, which `open` dedicates to a container or to a call.
     /// Starts the helper if it is not running. `role` must be the same in every call.
     pub(super) async fn claim<T>(
         &self,
         api: &Api,
-        begun: &Begun,
-        role: Role<'_>,
+        files: &Arc<Files>,
+        role: Role,
         open: fn(UnixStream) -> io::Result<T>,
-    ) -> io::Result<T> {
+    ) -> Result<T, EngineError> {
+        let kind = match role {
+            Role::Router => "route",
+            Role::Mounter => "mount",
+        };
+        let name = self.name.get_or_init(|| format!("longshore.{}.{kind}", api.worker()));
         let mut state = self.state.lock().await;
         match &*state {
             HelperState::Running(running) => match running.accept().await.and_then(open) {
@@ -109,33 +126,37 @@ impl Helper {
             },
             HelperState::Unstarted | HelperState::Interrupted => {}
             HelperState::Failed(at) if at.elapsed() > RETRY => {}
-            HelperState::Failed(_) | HelperState::Ended => {
-                return Err(io::Error::other("the helper container is not running"));
-            }
+            HelperState::Failed(_) | HelperState::Ended => return Err(broken(name, "it is not running")),
         }
         *state = HelperState::Interrupted;
-        let kind = match role {
-            Role::Viewer(_) => "view",
-            Role::Router => "route",
-            Role::Mounter(_) => "mount",
-        };
-        let name = self.name.get_or_init(|| format!("longshore.{}.{kind}", begun.duty.worker));
+        self.is_running.store(false, Ordering::Relaxed);
         let started = async {
-            let running = start(api, begun, name, role).await.map_err(io::Error::other)?;
-            let claimed = running.accept().await.and_then(open)?;
-            *state = HelperState::Running(running);
-            Ok(claimed)
+            let running = start(api, files, name, role).await?;
+            let claimed = running.accept().await.and_then(open);
+            Ok((claimed.map_err(|error| broken(name, &error.to_string()))?, running))
         };
-        let started = started.await;
-        started.inspect_err(|error: &io::Error| {
-            *state = HelperState::Failed(Instant::now());
-            tracing::info!(container = name, %error, "a helper container does not start; see `longshore doctor`");
-        })
+        match started.await {
+            Ok((claimed, running)) => {
+                *state = HelperState::Running(running);
+                self.is_running.store(true, Ordering::Relaxed);
+                self.has_worked.store(true, Ordering::Relaxed);
+                Ok(claimed)
+            }
+            Err(error @ (EngineError::Unreachable { .. } | EngineError::DiskFull { .. })) => Err(error),
+            Err(error) => {
+                if !self.has_worked() {
+                    *state = HelperState::Failed(Instant::now());
+                }
+                tracing::info!(container = name, %error, "a helper container does not start; see `longshore doctor`");
+                Err(error)
+            }
+        }
     }
 
     /// Removes the helper, and starts none from now on.
-    pub(super) async fn end(&self, api: &Api, begun: &Begun) {
+    pub(super) async fn end(&self, api: &Api, files: &Arc<Files>) {
         let mut state = self.state.lock().await;
+        self.is_running.store(false, Ordering::Relaxed);
         // Replacing the state closes the helper's socket.
         if matches!(std::mem::replace(&mut *state, HelperState::Ended), HelperState::Unstarted | HelperState::Ended) {
             return;
@@ -148,7 +169,7 @@ impl Helper {
         if let Err(error) = containers::remove(api, &name).await {
             tracing::warn!(container = name, %error, "cannot remove the helper container");
         }
-        let files = Arc::clone(&begun.files);
+        let files = Arc::clone(files);
         if let Err(error) = blocking(move || files.remove_dir(&name)).await {
             tracing::debug!(%error, "cannot remove the directory of the helper container");
         }
@@ -175,39 +196,44 @@ impl Running {
     }
 }
 
-async fn start(api: &Api, begun: &Begun, name: &str, role: Role<'_>) -> Result<Running, EngineError> {
+async fn start(api: &Api, files: &Arc<Files>, name: &str, role: Role) -> Result<Running, EngineError> {
     // Remove any earlier helper container, which might still be ending or might never have started.
     containers::remove(api, name).await?;
     ensure_empty_image(api).await?;
-    let listener = begun.listen(name, Files::install_viewer).await?;
-    containers::create(api, name, body(&begun.files.dir(name), role, api.worker())).await?;
+    let (installing, of_name) = (Arc::clone(files), name.to_owned());
+    let listener = blocking(move || installing.install_helper(&of_name)).await;
+    let listener = listener.and_then(UnixListener::from_std).map_err(|error| disk(name, &error))?;
+    containers::create(api, name, body(&files.dir(name), role)).await?;
     containers::start(api, name).await?;
     let pid = api.inspect(name).await?.state.and_then(|state| i32::try_from(state.pid?).ok());
     let pid = pid.filter(|pid| *pid > 0).ok_or_else(|| broken(name, "it ended at once"))?;
     Ok(Running { listener, pid })
 }
 
-fn body(own: &Path, role: Role<'_>, worker: &str) -> ContainerCreateBody {
-    let mount = |source: &Path, target: &Path| Mount {
-        typ: Some(MountType::BIND),
-        source: Some(source.display().to_string()),
-        target: Some(target.display().to_string()),
-        read_only: Some(true),
-        // Mount the layers without their submounts. The submounts are the root file systems of running containers, and
-        // the helper must not prevent them from being unmounted.
-        bind_options: Some(MountBindOptions { non_recursive: Some(true), ..Default::default() }),
+/// Mounts the store of layers. The Engine creates the volume if it is missing.
+pub(super) fn store_at(target: &str) -> Mount {
+    Mount {
+        typ: Some(MountType::VOLUME),
+        source: Some(STORE_VOLUME.to_owned()),
+        target: Some(target.to_owned()),
+        volume_options: Some(MountVolumeOptions { no_copy: Some(true), ..Default::default() }),
         ..Default::default()
-    };
-    let mut mounts = vec![mount(own, Path::new(MOUNTED_AT))];
+    }
+}
+
+fn body(own: &Path, role: Role) -> ContainerCreateBody {
+    let mut mounts = vec![Mount {
+        typ: Some(MountType::BIND),
+        source: Some(own.display().to_string()),
+        target: Some(MOUNTED_AT.to_owned()),
+        read_only: Some(true),
+        ..Default::default()
+    }];
     let mut host = containers::host_config(&Resources::default());
     let capabilities = match role {
         Role::Router => vec!["NET_ADMIN"],
-        Role::Viewer(layers) => {
-            mounts.push(Mount { read_only: Some(false), ..mount(layers, layers) });
-            FOR_LAYERS.to_vec()
-        }
-        Role::Mounter(layers) => {
-            mounts.extend([mount(layers, layers), roots::volume_at(worker, ROOTS)]);
+        Role::Mounter => {
+            mounts.push(store_at(STORE_AT));
             host.pid_mode = Some("host".to_owned());
             // Docker's AppArmor profile refuses `mount`, and its seccomp profile refuses `pivot_root`.
             let options = ["apparmor=unconfined".to_owned(), format!("seccomp={}", seccomp::mounter_profile())];
@@ -217,7 +243,7 @@ fn body(own: &Path, role: Role<'_>, worker: &str) -> ContainerCreateBody {
     };
     ContainerCreateBody {
         image: Some(EMPTY_IMAGE.to_owned()),
-        entrypoint: Some(["viewer", "sock"].map(|file| format!("{MOUNTED_AT}/{file}")).to_vec()),
+        entrypoint: Some(["helper", "sock"].map(|file| format!("{MOUNTED_AT}/{file}")).to_vec()),
         network_disabled: Some(true), // skips the Engine's network setup
         host_config: Some(HostConfig {
             mounts: Some(mounts),

@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::link::{Link, Request};
-use super::supervisors::{Supervised, Supervisors};
+use super::supervisors::Supervised;
 
 /// The timeout for injecting a tar. Half an hour is enough for about 10 GB over a slow network to a slow disk, and
 /// source trees are smaller.
@@ -21,17 +21,6 @@ const INJECT: Duration = Duration::from_mins(30);
 
 /// The buffer size for reading the input. Each buffer is sent as one frame.
 const CHUNK_BYTES: usize = 64 * 1024;
-
-impl Supervisors {
-    /// Unpacks a tar in one of the worker's own helper containers.
-    pub(crate) async fn inject_at_root(
-        &self,
-        container: &str,
-        tar: impl AsyncRead + Send + Unpin,
-    ) -> Result<(), EngineError> {
-        inject(&self.connected(container)?, None, "/", tar).await
-    }
-}
 
 /// Unpacks a tar in a container.
 pub(super) async fn inject(

@@ -3,9 +3,9 @@
 //! 1. [`files`] has its binary, and a directory for each container;
 //! 2. [`create`] makes a container perhaps under another [`runtime`], and waits for its supervisor;
 //! 3. [`commands`] runs commands in it, [`inject`] streams files to it and [`extract`] from it, [`clean`] prepares it
-//!    for the next command, [`reset`] for a sibling (with new [`roots`] from a [`helper`]), [`limits`] changes its
+//!    for the next command, [`reset`] for another step (with new [`roots`]), [`limits`] changes its
 //!    limits, and [`adopt`] takes it over after a restart of the worker;
-//! 4. [`supervisors`] knows all of these containers, and [`layers`] finds their directories;
+//! 4. [`supervisors`] knows all of these containers, and the [`mounter`] is the [`helper`] that keeps their files;
 //! 5. [`link`] talks to one supervisor, which has come through its [`door`];
 //! 6. [`routing`] leads a container's connections to the worker, through sockets from its [`opener`].
 //!
@@ -21,9 +21,9 @@ mod extract;
 mod files;
 mod helper;
 mod inject;
-mod layers;
 mod limits;
 mod link;
+mod mounter;
 mod opener;
 mod reset;
 mod roots;
@@ -34,7 +34,8 @@ mod start;
 mod supervisors;
 mod wrapper;
 
-pub(crate) use self::roots::remove_dead_roots;
+pub(crate) use self::helper::STORE_VOLUME;
+pub(crate) use self::roots::{FirstRoot, Rooted};
 pub(crate) use self::start::MOUNTED_AT;
 pub(crate) use self::supervisors::{Supervisors, volumes_of};
 pub(crate) use self::wrapper::TrustWrapper;

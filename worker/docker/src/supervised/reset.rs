@@ -1,5 +1,5 @@
-//! Resets a container for the next step with the same parent (`docs/internals/decisions/siblings.md`): cleans it, and
-//! gives it a new [root](super::roots). A reset makes no call to the Engine.
+//! Resets a container for another step (`docs/internals/decisions/roots.md`): cleans it, and gives it a new
+//! [root](super::roots). A reset makes no call to the Engine.
 
 use std::{fs, io};
 
@@ -7,13 +7,47 @@ use longshore_engine::{ContainerName, EngineError, Reset};
 use longshore_protocol::job::Resources;
 use longshore_protocol::process::blocking;
 use longshore_protocol::reuse::ContainerUse;
+use longshore_supervisor::overlay::{Base, Root};
 
-use super::supervisors::{Routing, Supervised, Supervisors};
+use super::roots::FirstRoot;
+use super::supervisors::{Routing, Supervisors};
 use crate::containers;
 
 impl Supervisors {
     pub(crate) async fn reset(&self, container: &ContainerName) -> Result<Reset, EngineError> {
-        self.require(container).await?.reset().await
+        self.require(container).await?;
+        self.reset_connected(container.as_str()).await
+    }
+
+    async fn reset_connected(&self, container: &str) -> Result<Reset, EngineError> {
+        let failed = |because| Ok(Reset::Unfit { why: ContainerUse::ResetFailed, because });
+        let supervised = self.connected(container)?;
+        let Some(rooted) = self.rooted(container).filter(|_| supervised.root.is_some()) else {
+            return failed("this process has not given it a root".to_owned());
+        };
+        self.stop_syncing(container);
+        // A snapshot has cleaned the container. There is no search for sockets, because they go with the old root.
+        if !rooted.is_sealed
+            && let Some(because) = supervised.clean(Some(Vec::new())).await?.unfit
+        {
+            return failed(because);
+        }
+        let is_routed = matches!(*supervised.routing.lock().await, Routing::Served(_));
+        match blocking(move || holds_port(supervised.pid, is_routed)).await {
+            Ok(false) => {}
+            Ok(true) => {
+                let because = "a TCP connection still holds a port".to_owned();
+                return Ok(Reset::Unfit { why: ContainerUse::PortHeld, because });
+            }
+            Err(error) => return failed(error.to_string()),
+        }
+        if rooted.is_sealed {
+            return Ok(Reset::Ready);
+        }
+        match self.with_root(container, Root::reset).await {
+            Ok(parents) => self.adjust_root(container, parents).await.map(|()| Reset::Ready),
+            Err(error) => failed(error.to_string()),
+        }
     }
 
     /// Checks that the supervisor of an already cleaned container still responds. The check is another clean request,
@@ -24,13 +58,18 @@ impl Supervisors {
 
     /// Resets a test container. The error says why that does not work.
     pub(crate) async fn try_reset(&self) -> Result<(), String> {
-        let text = |error: EngineError| error.to_string();
+        let text = |error: EngineError| match error {
+            EngineError::Refused { reason, .. } => reason,
+            error => error.to_string(),
+        };
         let (name, mut body) = self.describe_trial().await.map_err(text)?;
         let tried = async {
             self.plan_root(&name, &mut body).await.map_err(text)?;
             Box::pin(self.create(&name, body, None, Resources::default())).await.map_err(text)?;
-            Box::pin(self.give_root(&name)).await.map_err(|error| error.to_string())?;
-            match self.connected(&name).map_err(text)?.reset().await.map_err(text)? {
+            let base = Base { id: String::new(), layers: 1 };
+            let first = FirstRoot { base, base_name: None, layer: None, mount_points: Vec::new(), user: None };
+            Box::pin(self.give_root(&name, first)).await.map_err(text)?;
+            match self.reset_connected(&name).await.map_err(text)? {
                 Reset::Ready => Ok(()),
                 Reset::Unfit { because, .. } => Err(because),
             }
@@ -39,31 +78,8 @@ impl Supervisors {
         self.end(&name).await;
         self.forget(&name).await;
         containers::remove(&self.api, &name).await.map_err(text)?;
-        self.remove_roots(&name).await;
+        self.remove_root(&name).await;
         tried
-    }
-}
-
-impl Supervised {
-    async fn reset(&self) -> Result<Reset, EngineError> {
-        let failed = |because| Reset::Unfit { why: ContainerUse::ResetFailed, because };
-        let Some(root) = self.root.clone() else {
-            return Ok(failed("this process has not given it a root".to_owned()));
-        };
-        // There is no search for sockets, because they go with the old root.
-        if let Some(because) = self.clean(Some(Vec::new())).await?.unfit {
-            return Ok(failed(because));
-        }
-        let pid = self.pid;
-        let is_routed = matches!(*self.routing.lock().await, Routing::Served(_));
-        let switch = move || {
-            if holds_port(pid, is_routed)? {
-                let because = "a TCP connection still holds a port".to_owned();
-                return Ok(Reset::Unfit { why: ContainerUse::PortHeld, because });
-            }
-            root.lock().switch().map(|()| Reset::Ready)
-        };
-        Ok(blocking(switch).await.unwrap_or_else(|error| failed(error.to_string())))
     }
 }
 

@@ -1,80 +1,93 @@
-//! Gives containers roots of the worker's own, which a [reset](super::reset) replaces
-//! (`docs/internals/decisions/siblings.md`). A [helper](super::helper), the *mounter*, keeps their files in a volume.
+//! Gives containers roots of the worker's own (`docs/internals/decisions/roots.md`), by the [mounter](super::mounter).
 
-use std::collections::HashSet;
+use std::collections::HashMap;
+use std::io::Cursor;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
-use bollard::models::{ContainerCreateBody, Mount, MountType, MountVolumeOptions};
-use longshore_engine::EngineError;
-use longshore_protocol::WorkerId;
+use bollard::models::{ContainerCreateBody, ContainerInspectResponse, Mount};
+use longshore_engine::{Commands as _, ContainerName, EngineError, ErrorClass, SnapshotWay};
 use longshore_protocol::process::blocking;
 use longshore_protocol::reuse::ContainerUse;
-use longshore_supervisor::overlay::{LayerStore, Overlay, ROOTS, RootOrder, viewer};
+use longshore_supervisor::overlay::{Base, Ground, LayerStore, Overlay, Parents, Root, RootOrder, helper};
 use longshore_supervisor::wire::{MOUNTED_AT, ROOTS_AT};
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use super::errors::{broken, disk};
-use super::helper::{Helper, Role};
-use super::layers;
+use super::helper::{STORE_VOLUME, store_at};
+use super::mounter::failed;
 use super::supervisors::Supervisors;
-use crate::api::Api;
-use crate::containers::names_of;
-
-/// A worker's volume has this prefix and the worker's id.
-const VOLUME: &str = "longshore-roots-";
-
-/// The file in the worker's directory that keeps [`State::home`] for the worker's next process.
-const HOME_FILE: &str = "layers-home";
+use crate::api::{BOOT_ID, errors};
+use crate::containers::{has_own_root, unprivileged};
+use crate::direct::directories_of_root;
 
 /// How long no container gets a root after a failure, which has cost a container. If roots have worked before, the
 /// cause was probably a passing fault.
 const PAUSE: Duration = Duration::from_mins(10);
 const PAUSE_IF_IT_HAS_WORKED: Duration = Duration::from_secs(2);
 
+/// The pause between two syncs while a layer is written. A child step then waits only for what was written last.
+const SYNC_EVERY: Duration = Duration::from_secs(1);
+
 #[derive(Default)]
 pub(super) struct Roots {
-    pub(super) mounter: Helper,
     state: Mutex<State>,
-    /// Held during a sweep. So no sweep deletes the files of a container that has taken the name of a removed one.
-    sweeping: tokio::sync::Mutex<()>,
+    /// Held by the task that syncs the disk. One does so for all containers, because they share the file system.
+    syncing: tokio::sync::Mutex<()>,
 }
 
 #[derive(Default)]
 struct State {
-    /// The containers whose files must stay. INVARIANT: has a container from before it has files until it is removed.
-    containers: HashSet<String>,
-    /// The directory of the Engine's layers, once a container has got a root.
-    home: Option<PathBuf>,
+    /// The containers that have a root of their own, by name, until they are removed.
+    containers: HashMap<String, Rooted>,
+    has_worked: bool,
     paused_until: Option<Instant>,
-    /// Whether the volume may have files of removed containers.
-    is_sweep_due: bool,
+}
+
+/// A container that has a root of its own.
+#[derive(Clone, Default)]
+pub(crate) struct Rooted {
+    /// The container's id, which is that of its holder in the store.
+    pub(crate) holder: String,
+    /// The id of its image.
+    pub(crate) base: String,
+    /// A name that always means that image, if one is known.
+    pub(crate) base_name: Option<String>,
+    /// The top layer of the store below its root, if this process has given it that root.
+    layer: Option<String>,
+    /// Whether a snapshot has taken its files, and it has got no others yet.
+    pub(crate) is_sealed: bool,
+    /// Whether its image is known to have the tag that keeps it for the layers on it.
+    pub(crate) has_tagged_base: bool,
+    /// Its caches and in-memory directories, and the user who owns the directories that are created above them.
+    mount_points: Vec<PathBuf>,
+    user: Option<String>,
+    /// Cancelled when the container has stopped writing a layer.
+    writing: Option<CancellationToken>,
+}
+
+/// The first root of a container.
+pub(crate) struct FirstRoot {
+    pub(crate) base: Base,
+    pub(crate) base_name: Option<String>,
+    pub(crate) layer: Option<String>,
+    pub(crate) mount_points: Vec<PathBuf>,
+    pub(crate) user: Option<String>,
 }
 
 impl Supervisors {
-    /// Keeps the files of the containers that the worker's previous process has left.
-    pub(crate) async fn resume_roots(&self, dir: &Path) -> Result<(), EngineError> {
-        if !self.remove_unused_roots().await {
-            let users = self.api.list_containers(Some(("volume", &format!("{VOLUME}{}", self.api.worker())))).await?;
-            // The previous mounter may still be ending.
-            let names = users.iter().flat_map(names_of).filter(|name| name.rsplit('.').next() != Some("mount"));
-            let home = tokio::fs::read_to_string(dir.join(HOME_FILE)).await.ok().map(PathBuf::from);
-            let mut state = self.roots.state.lock();
-            state.containers.extend(names.map(str::to_owned));
-            state.home = home;
-        }
-        Ok(())
-    }
-
     /// Whether it is worth creating a container for [`give_root`](Self::give_root).
     pub(crate) fn may_give_roots(&self) -> Result<(), ContainerUse> {
-        if self.runtime().is_some() {
+        if self.duty().is_none_or(|duty| !duty.switches_roots) {
+            Err(ContainerUse::Disabled)
+        } else if self.runtime().is_some() {
             Err(ContainerUse::Runtime)
-        } else if self.roots.mounter.has_failed()
+        } else if self.mounter.helper.has_failed()
             || self.roots.state.lock().paused_until.is_some_and(|until| Instant::now() < until)
         {
             Err(ContainerUse::NoLayers)
@@ -83,120 +96,199 @@ impl Supervisors {
         }
     }
 
-    /// Prepares the creation of a container for [`give_root`](Self::give_root). The container mounts the volume, so
-    /// that the Engine prunes the volume neither after the mounter's end nor after the container's. Its supervisor
-    /// starts no command until the mounter has taken that mount away.
+    /// Why the Engine commits a container, although any kind of snapshot would do.
+    pub(crate) fn why_commit(&self) -> SnapshotWay {
+        match self.may_give_roots() {
+            Ok(()) => SnapshotWay::Ordinary,
+            Err(_) if self.duty().is_some_and(|duty| !duty.switches_roots) => SnapshotWay::CommitConfigured,
+            Err(_) if self.has_given_roots() => SnapshotWay::CommitAfterFailure,
+            Err(_) => SnapshotWay::CommitUnsupported,
+        }
+    }
+
+    /// Prepares the creation of a container for [`give_root`](Self::give_root). The container mounts the store, so that
+    /// the Engine prunes it neither after the mounter's end nor after the container's. Its supervisor starts no
+    /// command until the mounter has taken that mount away.
     pub(crate) async fn plan_root(&self, container: &str, body: &mut ContainerCreateBody) -> Result<(), EngineError> {
         let mount_point =
             self.begun()?.files.dir(container).join(ROOTS_AT.trim_start_matches(MOUNTED_AT).trim_matches('/'));
         blocking(|| fs::create_dir_all(mount_point)).await.map_err(|error| disk(container, &error))?;
-        let mount = Mount { read_only: Some(true), ..volume_at(self.api.worker(), ROOTS_AT) };
+        let mount = Mount { read_only: Some(true), ..store_at(ROOTS_AT) };
         body.host_config.get_or_insert_default().mounts.get_or_insert_default().push(mount);
         Ok(())
     }
 
     /// Gives a new container its first root. After an error, the container must be removed.
-    pub(crate) async fn give_root(&self, container: &str) -> io::Result<()> {
-        self.roots.state.lock().containers.insert(container.to_owned());
-        let opened = self.open_root(container).await;
-        let mut state = self.roots.state.lock();
-        if opened.is_err() {
-            let pause = if state.home.is_some() { PAUSE_IF_IT_HAS_WORKED } else { PAUSE };
-            state.paused_until = Some(Instant::now() + pause);
-        }
-        state.home = Some(opened?);
-        Ok(())
-    }
-
-    /// Returns the directory of the Engine's layers.
-    async fn open_root(&self, container: &str) -> io::Result<PathBuf> {
-        let begun = self.begun().map_err(io::Error::other)?;
-        let supervised = self.connected(container).map_err(io::Error::other)?;
-        let own = begun.files.dir(container);
-        let name = container.to_owned();
+    pub(crate) async fn give_root(&self, container: &str, first: FirstRoot) -> Result<(), EngineError> {
+        let FirstRoot { base, base_name, layer, mount_points, user } = first;
+        let supervised = self.connected(container)?;
+        let holder = supervised.id.clone();
+        let own = self.begun()?.files.dir(container);
+        let volumes = supervised.image.volumes.iter().map(PathBuf::from);
+        let all_points = mount_points.iter().map(|path| Path::new("/").join(path)).chain(volumes).collect();
+        let rooted = Rooted {
+            holder,
+            base: base.id.clone(),
+            base_name,
+            layer: layer.clone(),
+            mount_points,
+            user,
+            ..Rooted::default()
+        };
         let describe = move || -> io::Result<_> {
             let overlay = Overlay::of(supervised.pid, supervised.layer.as_deref())?;
+            overlay.check_plain()?;
             let own = fs::metadata(own)?;
-            Ok(RootOrder { container: name, pid: supervised.pid, identity: (own.dev(), own.ino()), overlay })
+            Ok(RootOrder {
+                container: supervised.id,
+                pid: supervised.pid,
+                identity: (own.dev(), own.ino()),
+                overlay,
+                mount_points: all_points,
+                ground: Ground { base, boot: BOOT_ID.clone() },
+                layer,
+            })
         };
-        let order = blocking(describe).await?;
-        let home = order.overlay.home().to_owned();
-        let mut root = self.roots.mounter.claim(&self.api, begun, Role::Mounter(&home), viewer::claim_root).await?;
-        let root = blocking(move || root.open(&order).map(|()| root)).await?;
-        if self.roots.state.lock().home.as_ref() != Some(&home) {
-            tokio::fs::write(begun.duty.dir.join(HOME_FILE), home.as_os_str().as_encoded_bytes()).await?;
-        }
+        let order = blocking(describe).await.map_err(|error| failed(&error))?;
+        let mut root = self.claim_mounter(helper::claim_root).await?;
+        self.roots.state.lock().containers.insert(container.to_owned(), rooted);
+        let opened = blocking(move || root.open(&order).map(|parents| (root, parents))).await;
+        let (root, parents) = opened.map_err(|error| failed(&error))?;
         if let Some(supervised) = self.containers().get_mut(container) {
             supervised.root = Some(Arc::new(Mutex::new(root)));
         }
-        Ok(home)
+        self.roots.state.lock().has_worked = true;
+        self.adjust_root(container, parents).await
     }
 
-    /// Makes one call to the files in the volume.
-    pub(crate) async fn in_roots<T: Send + 'static>(
+    pub(crate) fn has_given_roots(&self) -> bool {
+        self.roots.state.lock().has_worked
+    }
+
+    /// Gives no container a root for a while.
+    pub(crate) fn pause_roots(&self) {
+        let mut state = self.roots.state.lock();
+        state.paused_until = Some(Instant::now() + if state.has_worked { PAUSE_IF_IT_HAS_WORKED } else { PAUSE });
+    }
+
+    /// Gives a container that was reset a root on another layer of the store, or on none.
+    pub(crate) async fn switch(
         &self,
-        call: impl FnOnce(LayerStore) -> io::Result<T> + Send + 'static,
-    ) -> Result<T, EngineError> {
-        let home = self.roots.state.lock().home.clone();
-        let home = home.ok_or_else(|| broken("the mounter", "no container has got a root"))?;
-        let store = self.roots.mounter.claim(&self.api, self.begun()?, Role::Mounter(&home), viewer::claim_store);
-        layers::ask(Box::pin(store).await, Path::new(ROOTS), call).await
+        container: &ContainerName,
+        layer: Option<String>,
+        user: Option<&str>,
+    ) -> Result<(), EngineError> {
+        let container = container.as_str();
+        let top = layer.clone();
+        let parents = self.with_root(container, |root| root.switch(top)).await?;
+        let user = unprivileged(user, self.connected(container)?.image.user.as_deref()).map(str::to_owned);
+        self.change_rooted(container, |rooted| (rooted.is_sealed, rooted.layer, rooted.user) = (false, layer, user));
+        self.adjust_root(container, parents).await
     }
 
-    /// Deletes the files of a removed container, and whatever a crash has left in the volume. After a failure, the
-    /// removal of any container tries again.
-    pub(crate) async fn remove_roots(&self, container: &str) {
-        let is_due = {
-            let mut state = self.roots.state.lock();
-            state.containers.remove(container) | std::mem::take(&mut state.is_sweep_due)
-        };
-        if is_due
-            && let Err(error) = Box::pin(self.sweep_roots()).await
-            && !self.remove_unused_roots().await
-        {
-            tracing::debug!(%error, "cannot delete the roots of removed containers yet");
-            self.roots.state.lock().is_sweep_due = true;
+    /// Makes one request about a container's root, which fails unless this process has given it one.
+    pub(crate) async fn with_root<T: Send + 'static>(
+        &self,
+        container: &str,
+        request: impl FnOnce(&mut Root) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, EngineError> {
+        let root = self.connected(container)?.root;
+        let root = root.ok_or_else(|| broken(container, "this process has not given it a root"))?;
+        blocking(move || request(&mut root.lock())).await.map_err(|error| failed(&error))
+    }
+
+    /// Gives the step's user the directories that a new root has got above the step's mount points.
+    pub(super) async fn adjust_root(&self, container: &str, parents: Parents) -> Result<(), EngineError> {
+        let Some(Rooted { mount_points, user: Some(user), .. }) = self.rooted(container) else { return Ok(()) };
+        let Some(container) = ContainerName::parse(container) else { return Ok(()) };
+        self.give_parents(&container, &user, parents, &mount_points).await
+    }
+
+    /// Makes a user the owner of those `made` directories that are above a mount point. They would otherwise belong to
+    /// root, so a user with a cache at `~/.cache/pip` could not write to `~/.cache`.
+    pub(crate) async fn give_parents(
+        &self,
+        container: &ContainerName,
+        user: &str,
+        mut made: Vec<PathBuf>,
+        mount_points: &[PathBuf],
+    ) -> Result<(), EngineError> {
+        made.retain(|path| mount_points.iter().any(|mount| mount != path && mount.starts_with(path)));
+        if made.is_empty() {
+            return Ok(());
+        }
+        match Box::pin(self.inject(container, Some(user), "/", Cursor::new(directories_of_root(&made)))).await {
+            // Ignore an unknown user here, because the command's start will fail and report it.
+            Err(error) if error.class() == ErrorClass::Request => Ok(()),
+            injected => injected,
         }
     }
 
-    async fn sweep_roots(&self) -> Result<(), EngineError> {
-        let _only_one = self.roots.sweeping.lock().await;
-        for container in self.in_roots(LayerStore::list_roots).await? {
-            if !self.roots.state.lock().containers.contains(&container) {
-                self.in_roots(|store| store.remove_roots(container)).await?;
-            }
+    /// Names the stack below a container's root, if somebody has deleted one of its layers.
+    pub(super) async fn lost_stack(&self, container: &str) -> Option<String> {
+        let layer = self.rooted(container)?.layer?;
+        let name = format!("{layer} in the volume {STORE_VOLUME}, or one below it");
+        self.in_store(|store| store.find_layer(layer)).await.ok()?.is_none().then_some(name)
+    }
+
+    pub(crate) fn rooted(&self, container: &str) -> Option<Rooted> {
+        self.roots.state.lock().containers.get(container).cloned()
+    }
+
+    pub(crate) fn change_rooted(&self, container: &str, change: impl FnOnce(&mut Rooted)) {
+        self.roots.state.lock().containers.get_mut(container).map(change);
+    }
+
+    /// Notes whether a container of the worker's previous process has a root of its own.
+    pub(crate) fn resume_root(&self, container: &str, inspected: &ContainerInspectResponse) {
+        if has_own_root(inspected) {
+            let [holder, base] = [&inspected.id, &inspected.image].map(|id| id.clone().unwrap_or_default());
+            let rooted = Rooted { holder, base, ..Rooted::default() };
+            self.roots.state.lock().containers.entry(container.to_owned()).or_insert(rooted);
+        }
+    }
+
+    /// Refuses a container whose root is not that of its last step any more.
+    pub(crate) fn check_unsealed(&self, container: &ContainerName) -> Result<(), EngineError> {
+        if self.rooted(container.as_str()).is_some_and(|rooted| rooted.is_sealed) {
+            return Err(errors::refused("supervise", 400, format!("a snapshot has taken the files of {container}")));
         }
         Ok(())
     }
 
-    /// Removes the volume, unless the mounter or a step's container has it. Returns whether it is gone.
-    pub(super) async fn remove_unused_roots(&self) -> bool {
-        let removed = self.api.remove_volume(&format!("{VOLUME}{}", self.api.worker())).await;
-        removed.inspect_err(|error| tracing::debug!(%error, "the volume of roots stays")).is_ok()
+    /// Syncs the disk now and then, until the container has [stopped writing](Self::stop_syncing).
+    pub(crate) fn sync_while_writing(self: &Arc<Self>, container: &ContainerName) {
+        self.change_rooted(container.as_str(), |rooted| {
+            let writing = self.api.life().child_token();
+            rooted.writing.replace(writing.clone()).inspect(CancellationToken::cancel);
+            let supervisors = Arc::clone(self);
+            tokio::spawn(writing.run_until_cancelled_owned(async move { supervisors.keep_syncing().await }));
+        });
     }
-}
 
-/// Removes the volumes of dead workers, unless a container still has one.
-pub(crate) async fn remove_dead_roots(api: &Api, is_dead: impl Fn(&WorkerId) -> bool) -> Result<(), EngineError> {
-    for volume in api.list_volumes(VOLUME).await? {
-        let worker = volume.name.strip_prefix(VOLUME).and_then(|worker| worker.parse().ok());
-        if worker.as_ref().is_some_and(&is_dead) {
-            match api.remove_volume(&volume.name).await {
-                Err(EngineError::Refused { status: 409, .. }) => {}
-                removed => removed?,
+    pub(crate) fn stop_syncing(&self, container: &str) {
+        self.change_rooted(container, |rooted| drop(rooted.writing.take().inspect(CancellationToken::cancel)));
+    }
+
+    /// Syncs the disk now and then. Returns only after a failure.
+    pub(crate) async fn keep_syncing(&self) -> EngineError {
+        let _only_one = self.roots.syncing.lock().await;
+        loop {
+            tokio::time::sleep(SYNC_EVERY).await;
+            if let Err(error) = self.in_store(LayerStore::sync).await {
+                return error;
             }
         }
     }
-    Ok(())
-}
 
-/// The Engine creates the volume if it is missing.
-pub(super) fn volume_at(worker: &str, target: &str) -> Mount {
-    Mount {
-        typ: Some(MountType::VOLUME),
-        source: Some(format!("{VOLUME}{worker}")),
-        target: Some(target.to_owned()),
-        volume_options: Some(MountVolumeOptions { no_copy: Some(true), ..Default::default() }),
-        ..Default::default()
+    /// Deletes the files of a removed container. Returns whether it had a root of its own. After a failure, the next
+    /// listing of the store deletes them.
+    pub(crate) async fn remove_root(&self, container: &str) -> bool {
+        self.stop_syncing(container);
+        let Some(Rooted { holder, .. }) = self.roots.state.lock().containers.remove(container) else { return false };
+        if let Err(error) = self.in_any_store(|store| store.remove_holder(holder, true)).await {
+            tracing::debug!(container, %error, "cannot delete the files of a removed container yet");
+        }
+        true
     }
 }

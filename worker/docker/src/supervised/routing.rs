@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering;
 use longshore_engine::{EngineError, Routed};
 use longshore_protocol::process::blocking;
 use longshore_supervisor::network::{Change, Listeners, Sockets, is_routed};
-use longshore_supervisor::overlay::viewer::claim_router;
+use longshore_supervisor::overlay::helper::claim_router;
 
 use super::errors::broken;
 use super::files::Files;
@@ -108,7 +108,8 @@ impl Supervisors {
         match blocking(move || (sockets.apply(&change), sockets, change)).await {
             (Err(error), sockets, change) if error.kind() == io::ErrorKind::PermissionDenied => {
                 let begun = self.begun().map_err(io::Error::other)?;
-                let router = Box::pin(self.router.claim(&self.api, begun, Role::Router, claim_router)).await?;
+                let router = Box::pin(self.router.claim(&self.api, &begun.files, Role::Router, claim_router)).await;
+                let router = router.map_err(io::Error::other)?;
                 blocking(move || sockets.apply_by(router, &change).map(|()| sockets)).await
             }
             (applied, sockets, _) => applied.map(|()| sockets),

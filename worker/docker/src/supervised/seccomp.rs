@@ -1,4 +1,4 @@
-//! The seccomp profile of the [mounter](super::roots). The Engine's API cannot add a call to Docker's own profile, so
+//! The seccomp profile of the [mounter](super::mounter). The Engine's API cannot add a call to Docker's own profile, so
 //! this one lists what the mounter needs. Apart from `pivot_root`, Docker's allows all of that with `SYS_ADMIN`.
 
 use serde_json::{Value, json};
@@ -10,14 +10,14 @@ const PROCESS: &str = "arch_prctl brk capget capset clock_gettime clock_nanoslee
     geteuid getgid getpid getppid getrandom getrlimit gettid getuid madvise mmap mprotect mremap munmap nanosleep \
     pipe2 poll ppoll prctl prlimit64 restart_syscall rseq rt_sigaction rt_sigprocmask rt_sigreturn sched_getaffinity \
     sched_yield set_robust_list set_tid_address setgid setgroups setresgid setresuid setrlimit setuid sigaltstack \
-    tgkill uname";
+    tgkill umask uname";
 
 const SOCKET: &str = "connect recvfrom sendto shutdown socket";
 
 const FILES: &str = "access chdir chmod copy_file_range faccessat faccessat2 fchdir fchmod fchmodat fchown fchownat \
-    flock fstat fstatfs ftruncate getcwd getdents64 lchown lgetxattr linkat llistxattr lseek lsetxattr lstat mkdir \
+    flock fstat fstatfs fsync ftruncate getcwd getdents64 lchown lgetxattr link linkat llistxattr lseek lsetxattr lstat mkdir \
     mkdirat mknodat newfstatat open openat openat2 pread64 pwrite64 read readlink readlinkat rename renameat \
-    renameat2 sendfile splice stat statfs statx symlink symlinkat unlinkat utimensat write writev";
+    renameat2 rmdir sendfile splice stat statfs statx symlink symlinkat syncfs unlink unlinkat utimensat write writev";
 
 const MOUNTS: &str = "mount move_mount open_tree pivot_root setns umount2 unshare";
 

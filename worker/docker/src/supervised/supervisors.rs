@@ -1,7 +1,7 @@
 //! The containers of one Engine whose supervisors this process talks to.
 
 use std::collections::HashMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -15,12 +15,13 @@ use longshore_supervisor::network::Listeners;
 use longshore_supervisor::overlay::{Overlay, Root};
 use longshore_supervisor::wire::Contents;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::{Notify, OnceCell};
+use tokio::sync::OnceCell;
 
 use super::errors::broken;
 use super::files::Files;
 use super::helper::Helper;
 use super::link::{Link, Request};
+use super::mounter::Mounter;
 use super::opener::Opener;
 use super::roots::Roots;
 use super::start::Begun;
@@ -35,13 +36,11 @@ pub(crate) struct Supervisors {
     /// The proxy variables that every command gets.
     pub(super) proxies: Arc<ProxyEnvironment>,
     pub(super) ipv6: Arc<Ipv6>,
-    pub(super) viewer: Helper,
+    pub(super) mounter: Mounter,
     pub(super) router: Helper,
     pub(super) roots: Roots,
     /// Whether routing a network namespace has ever worked in this process.
     pub(super) has_routed: AtomicBool,
-    /// Wakes all waiters whenever the Engine has created a container, before that starts.
-    pub(crate) created: Notify,
     begun: OnceLock<Begun>,
     /// Whether commands run with or without a supervisor. `None` until it is known whether supervisors work here.
     way: watch::Sender<Option<ExecMode>>,
@@ -58,6 +57,8 @@ pub(crate) struct Supervisors {
 #[derive(Clone)]
 pub(super) struct Supervised {
     pub(super) link: Link,
+    /// The container's id.
+    pub(super) id: String,
     /// The supervisor's process id on the host.
     pub(super) pid: i32,
     pub(super) image: Arc<ImageDefaults>,
@@ -137,11 +138,11 @@ impl Supervisors {
             api,
             proxies,
             ipv6,
-            viewer: Helper::default(),
+            mounter: Mounter::default(),
             router: Helper::default(),
             roots: Roots::default(),
             has_routed: AtomicBool::new(false),
-            created: Notify::new(),
+
             begun: OnceLock::new(),
             way,
             is_assumed: AtomicBool::new(false),
@@ -153,6 +154,9 @@ impl Supervisors {
     /// Returns the path of a layer of this container that is missing from the disk. Returns `None` if no layer is
     /// missing, or if the worker cannot see the layers.
     pub(crate) async fn lost_layer(&self, container: &ContainerName) -> Option<String> {
+        if let Some(layer) = Box::pin(self.lost_stack(container.as_str())).await {
+            return Some(layer);
+        }
         let overlay = self.find(container.as_str())?.overlay?;
         blocking(move || overlay.lost_layer().map(|layer| layer.display().to_string())).await
     }
@@ -173,7 +177,9 @@ impl Supervisors {
         .await;
         let files =
             files.map_err(|error| format!("the supervisor cannot be unpacked in {}: {error}", duty.dir.display()))?;
-        Ok(self.begun.set(Begun { duty, files: Arc::new(files) }).is_ok())
+        let files = Arc::new(files);
+        self.mounter.files.get_or_init(|| Arc::clone(&files));
+        Ok(self.begun.set(Begun { duty, files }).is_ok())
     }
 
     pub(super) fn begun(&self) -> Result<&Begun, EngineError> {
@@ -188,6 +194,11 @@ impl Supervisors {
     /// The settings that the worker passed to `begin`, or `None` if no supervisor was unpacked.
     pub(crate) fn duty(&self) -> Option<&WorkerSetup> {
         self.begun.get().map(|begun| &begun.duty)
+    }
+
+    /// A directory for temporary files.
+    pub(crate) fn scratch(&self) -> Result<&Path, EngineError> {
+        Ok(&self.begun()?.duty.dir)
     }
 
     /// The runtime of the worker's containers, if it is not the Engine's default.
@@ -285,11 +296,9 @@ impl Supervisors {
     /// Removes the helper containers. Called when the worker stops.
     pub(crate) async fn end_helpers(&self) {
         if let Ok(begun) = self.begun() {
-            for helper in [&self.viewer, &self.router, &self.roots.mounter] {
-                helper.end(&self.api, begun).await;
-            }
-            self.remove_unused_roots().await;
+            self.router.end(&self.api, &begun.files).await;
         }
+        self.end_mounter().await;
     }
 
     /// Forgets a container that was removed, and removes its directory.

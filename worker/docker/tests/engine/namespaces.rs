@@ -83,7 +83,7 @@ impl Rig {
             tenant: tenant.to_owned(),
             shape: Shape::default(),
             hosts: Vec::new(),
-            for_resets: false,
+            wants_root: false,
         };
         self.engine.create(&spec).await.unwrap();
         name

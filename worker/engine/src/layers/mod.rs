@@ -27,9 +27,9 @@ pub trait Layers {
         scratch: &Path,
     ) -> impl Future<Output = Result<Vec<LayerReader>, EngineError>> + Send;
 
-    /// Packs the directory of any layer of an image that has [exchanged layers](Layered::exchanged_above). A tar has
-    /// a new diff id. The archive is complete only if the image still exists after it was read. Returns `None` if the
-    /// image must be [made ordinary](crate::Snapshots::make_ordinary) instead.
+    /// Packs a layer above an image's [ordinary base](Layered::ordinary_base). A tar has a new diff id. The archive is
+    /// complete only if the image still exists after it was read. Returns `None` if the image must be
+    /// [made ordinary](crate::Snapshots::ensure_form) instead.
     fn pack_layer(
         &self,
         image: &Layered,
@@ -37,15 +37,14 @@ pub trait Layers {
         format: LayerFormat,
     ) -> impl Future<Output = Result<Option<LayerReader>, EngineError>> + Send;
 
-    /// The *origins* of the exchanged layers at the top of an image, lowest first. An origin is a layer's diff id on
-    /// the Engine where a step wrote it, and identifies its copies on all Engines.
-    fn origins(&self, image: &Layered) -> impl Future<Output = Result<Vec<Digest>, EngineError>> + Send;
+    /// The *origins* of an image's layers above its ordinary base, lowest first, if they can be
+    /// [dumped](LayerFormat::Dump). An origin identifies a layer and its copies on all Engines.
+    fn origins<'a>(&self, image: &'a Layered) -> &'a [Digest];
 
-    /// The diff ids of this Engine's copies of as many of the first [`origins`](Self::origins) as it has. Fails if
-    /// layers cannot be exchanged here.
+    /// Returns as many of the first [`origins`](Self::origins) as this Engine has. Fails if it cannot take dumps.
     fn find_copies(&self, origins: &[Digest]) -> impl Future<Output = Result<Vec<Digest>, EngineError>> + Send;
 
-    /// Like [`load`](Self::load), but `pieces` has [dumps](LayerFormat::Dump), which become exchanged layers.
+    /// Like [`load`](Self::load), but `pieces` has [dumps](LayerFormat::Dump).
     fn restore(
         &self,
         restore: Restore<'_>,
@@ -87,8 +86,8 @@ pub struct Layered {
     pub layers: Vec<Digest>,
     /// The image's OCI configuration, in JSON.
     pub config: Bytes,
-    /// Set if the image has exchanged layers. Their diff ids are those of placeholders, and mean nothing elsewhere.
-    pub exchanged_above: Option<OrdinaryBase>,
+    /// Set if only Longshore can use the image. The ids of the layers above the base are then not those of tars.
+    pub ordinary_base: Option<OrdinaryBase>,
 }
 
 impl Layered {
@@ -103,7 +102,7 @@ impl Layered {
     }
 }
 
-/// The ordinary layers below the lowest exchanged layer of an image.
+/// The ordinary layers of an image that has others above them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OrdinaryBase {
     /// An ordinary image that begins with these layers, if one is known. It may have been removed since.
@@ -160,10 +159,12 @@ pub struct Restore<'a> {
     pub snapshot: &'a SnapshotId,
     /// The snapshot's OCI configuration. Its diff ids do not matter.
     pub config: &'a Bytes,
-    /// The snapshot's ordinary layers.
-    pub base: &'a OrdinaryBase,
-    /// The diff ids of the layers that the Engine has: those of `base`, and any [copies](Layers::find_copies).
-    pub present: &'a [Digest],
+    /// The diff ids of the snapshot's ordinary layers.
+    pub base: &'a [Digest],
+    /// The images among which one must have exactly those layers, and the snapshot's settings.
+    pub hints: &'a [String],
+    /// The origins of the layers above, as far as the Engine has [copies](Layers::find_copies).
+    pub copies: &'a [Digest],
     /// The origins of the other layers.
     pub missing: &'a [Digest],
 }

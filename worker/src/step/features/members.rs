@@ -88,7 +88,7 @@ async fn create_one<E: Engine>(context: &Context<E>, task: &Task, member: &Membe
         tenant: task.job.tenant.clone(),
         shape: service.shape.clone(),
         hosts: Vec::new(),
-        for_resets: false,
+        wants_root: false,
     };
     let created = crate::workspace::container::create_anew(context, &spec).await;
     created.map_err(|error| services::not_started(service, error))?;

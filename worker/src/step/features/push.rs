@@ -90,7 +90,7 @@ async fn publish<E: Engine>(
     access.authorities.extend(format!("\n{}", tls::pem(&context.config.ca_certificates)).trim_end().bytes());
     let registry = Arc::new(Registry::behind(Some(proxy.address), address, access).await?);
     let gone = || TransferError::Damaged(format!("the Engine has no ordinary image {image}"));
-    let image = context.engine.find_image(image).await?.filter(|it| it.exchanged_above.is_none()).ok_or_else(gone)?;
+    let image = context.engine.find_image(image).await?.filter(|it| it.ordinary_base.is_none()).ok_or_else(gone)?;
     Publication { registry, config: configured(&image.config, *push), image, tags }.push(context).await
 }
 

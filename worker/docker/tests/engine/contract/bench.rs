@@ -134,7 +134,7 @@ impl<E: Engine> Bench<E> {
             tenant: "test".to_owned(),
             shape: Shape::default(),
             hosts: Vec::new(),
-            for_resets: false,
+            wants_root: false,
         }
     }
 
@@ -145,7 +145,7 @@ impl<E: Engine> Bench<E> {
 
     /// Creates a container that can be reset.
     pub async fn resettable(&self, spec: ContainerSpec) -> ContainerName {
-        let spec = ContainerSpec { for_resets: true, ..spec };
+        let spec = ContainerSpec { wants_root: true, ..spec };
         assert_eq!(self.create(&spec).await.resettable, Ok(()), "`longshore doctor` says why");
         spec.name
     }

@@ -1,12 +1,14 @@
 //! What the tests need from a Docker Engine besides the trait.
 
 use std::collections::HashMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use bollard::Docker;
 use bollard::query_parameters::{BuildImageOptionsBuilder, ListContainersOptionsBuilder};
 use bytes::Bytes;
 use futures_util::{TryStreamExt, future};
+use longshore_engine::ContainerName;
 use longshore_test_kit::lock::lock;
 use longshore_test_kit::services;
 use longshore_worker_docker::DockerEngine;
@@ -22,6 +24,18 @@ pub async fn address() -> String {
 pub async fn behind() -> Docker {
     let address = address().await;
     Docker::connect_with_unix(&address, 60, bollard::API_DEFAULT_VERSION).unwrap().negotiate_version().await.unwrap()
+}
+
+/// The volume with the workers' own layers.
+pub const STORE: &str = "longshore-layers";
+
+/// The directory with what a container has written to a root of the worker's own.
+pub async fn holder_of(container: &ContainerName) -> PathBuf {
+    let docker = behind().await;
+    let id = docker.inspect_container(container.as_str(), None).await.unwrap().id.unwrap();
+    let holder = PathBuf::from(docker.inspect_volume(STORE).await.unwrap().mountpoint).join("holders").join(id);
+    assert!(!matches!(holder.try_exists(), Ok(false)), "{}", holder.display());
+    holder
 }
 
 pub fn kit(direct: bool) -> Kit<DockerEngine> {
@@ -49,10 +63,10 @@ pub async fn supervised() -> Bench<DockerEngine> {
     Bench::new(kit(false)).await
 }
 
-/// A fixture that exchanges layers through a helper container, as a worker does that is not root.
-pub async fn with_viewer() -> Bench<DockerEngine> {
+/// A fixture that reaches its layers through a helper container, as a worker does that is not root.
+pub async fn by_mounter() -> Bench<DockerEngine> {
     let mut bench = supervised().await;
-    bench.duty.uses_viewer = true;
+    bench.duty.only_by_mounter = true;
     bench
 }
 

@@ -1,7 +1,7 @@
 //! What every Engine must do: one suite for each part of the trait. Docker (a real daemon) and the fake run the same
 //! ones, with and without supervisors.
 //!
-//! `docker`, `docker_features`, `docker_faults` and `exchanges` need a real Engine, `fake` the fake.
+//! `docker`, `docker_features`, `docker_faults` and `stacks` need a real Engine, `fake` the fake.
 
 mod bench;
 mod commands;
@@ -10,7 +10,6 @@ mod docker;
 mod docker_faults;
 mod docker_features;
 mod docker_kit;
-mod exchanges;
 mod fake;
 mod host;
 mod host_caches;
@@ -25,6 +24,7 @@ mod secrets;
 mod services;
 mod shells;
 mod snapshots;
+mod stacks;
 
 /// Generates one test for each listed function. A marker before the kit is put on each test.
 macro_rules! tests {
@@ -304,7 +304,6 @@ mod under_runsc {
         host_caches::a_cache_stays_for_its_tenant_and_is_in_no_snapshot,
         shells::a_retired_container_keeps_its_files_until_it_is_destroyed,
         sandboxes::p34_a_start_runs_once_and_its_output_is_kept_until_the_sandbox_ends,
-        sandboxes::p34_a_sandbox_goes_on_after_its_commit,
-        exchanges::children_get_the_files_before_and_after_they_are_copied
+        sandboxes::p34_a_sandbox_goes_on_after_its_commit
     );
 }

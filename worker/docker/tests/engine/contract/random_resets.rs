@@ -112,8 +112,8 @@ struct Row {
 }
 
 impl Row {
-    async fn new(bench: &Bench<DockerEngine>, snapshot: &SnapshotId, for_resets: bool) -> Self {
-        let spec = ContainerSpec { for_resets, ..bench.spec_on(snapshot.as_str(), "true") };
+    async fn new(bench: &Bench<DockerEngine>, snapshot: &SnapshotId, wants_root: bool) -> Self {
+        let spec = ContainerSpec { wants_root, ..bench.spec_on(snapshot.as_str(), "true") };
         bench.create(&spec).await;
         let inspected = behind().await.inspect_container(spec.name.as_str(), None).await.unwrap();
         let root = PathBuf::from(format!("/proc/{}/root/", inspected.state.unwrap().pid.unwrap()));

@@ -1,7 +1,6 @@
 //! Tests that a container which is reset between steps cannot be told from a new one. Plain Docker is the oracle.
 
 use std::io::Cursor;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use bollard::Docker;
@@ -15,7 +14,7 @@ use longshore_test_kit::wait::poll;
 use longshore_worker_docker::DockerEngine;
 
 use crate::contract::bench::{Bench, IMAGE, create, read, tar_of};
-use crate::contract::docker_kit::{behind, supervised};
+use crate::contract::docker_kit::{STORE, behind, holder_of, supervised};
 use crate::contract::host_caches::cached;
 use crate::contract::snapshots::{SHOW_OWN_PATHS, WRITE_OWN_PATHS};
 
@@ -37,7 +36,7 @@ macro_rules! on_both {
     };
 }
 
-on_both!(a_reset_undoes_everything, a_container_is_either_reset_or_sealed);
+on_both!(a_reset_undoes_everything, a_sealed_container_goes_on_with_any_files_on_its_image);
 
 async fn a_reset_undoes_everything<E: Engine>(bench: Bench<E>) {
     let image = bench.image(&[("/data/of-the-image", "image\n")], &["/volume", "/var/cache"]).await;
@@ -58,13 +57,26 @@ async fn a_reset_undoes_everything<E: Engine>(bench: Bench<E>) {
     bench.clean().await;
 }
 
-async fn a_container_is_either_reset_or_sealed<E: Engine>(bench: Bench<E>) {
+async fn a_sealed_container_goes_on_with_any_files_on_its_image<E: Engine>(bench: Bench<E>) {
     let plain = bench.spec("true");
     assert!(bench.create(&plain).await.resettable.is_err());
     assert!(matches!(bench.engine.reset(&plain.name).await.unwrap(), Reset::Unfit { .. }));
     let container = bench.resettable(bench.spec("true")).await;
-    let sealed = bench.engine.seal(&container, &bench.snapshot(), SnapshotForm::Fastest, &bench.duty.dir).await;
-    assert!(sealed.unwrap_err().to_string().contains("created for resets"));
+    let (engine, other) = (&bench.engine, bench.image(&[("/other", "")], &["/volume"]).await);
+    let [first, second] = [bench.snapshot(), bench.snapshot()];
+    for (script, snapshot) in [("echo one > /f", &first), ("echo two >> /f", &second)] {
+        assert_eq!(bench.run_in(&container, script).await.code(), 0);
+        engine.seal(&container, snapshot, SnapshotForm::Fastest, &bench.duty.dir).await.unwrap();
+        assert_eq!(engine.reset(&container).await.unwrap(), Reset::Ready);
+        assert!(engine.start(&container, &bench.command("true")).await.is_err(), "it has nobody's files");
+        assert!(!engine.switch(&container, &other, SnapshotForm::Fastest, None).await.unwrap());
+        assert!(engine.switch(&container, snapshot.as_str(), SnapshotForm::Fastest, None).await.unwrap());
+    }
+    for (image, text) in [(second.as_str(), "one\ntwo\n"), (first.as_str(), "one\n"), (IMAGE, "")] {
+        assert_eq!(engine.reset(&container).await.unwrap(), Reset::Ready);
+        assert!(engine.switch(&container, image, SnapshotForm::Fastest, None).await.unwrap());
+        assert_eq!(bench.run_in(&container, "cat /f 2> /dev/null; echo more >> /f").await.text(), text);
+    }
     bench.engine.destroy(&container).await.unwrap();
     assert!(bench.engine.ping(&container).await.is_err());
     bench.clean().await;
@@ -127,7 +139,7 @@ async fn on_docker_a_reset_deletes_any_files_and_follows_no_link() {
     assert_eq!(bench.run_in(&neighbour, "echo kept > /f").await.code(), 0);
     for script in [
         "mkdir /many; cd /many; seq 20000 | xargs touch; chmod 0 . /",
-        "ln -s /roots /up; ln -s ../../.. /out",
+        "ln -s /store /up; ln -s ../../.. /out",
         // Far deeper than a path can be long.
         "deep=$(seq 1000 | sed 's,.*,d/,' | tr -d '\n'); mkdir /top
          for n in $(seq 20); do mkdir -p /next/$deep; mv /top /next/$deep; mv /next /top; done",
@@ -137,8 +149,9 @@ async fn on_docker_a_reset_deletes_any_files_and_follows_no_link() {
     }
     bench.engine.clean(&neighbour).await.unwrap();
     assert_eq!(bench.run_in(&neighbour, "cat /f").await.text(), "kept\n");
+    let holder = holder_of(&container).await;
     bench.engine.destroy(&container).await.unwrap();
-    assert_eq!(in_volume(&bench).await, [neighbour.as_str()]);
+    assert!(!holder.exists());
     bench.clean().await;
 }
 
@@ -152,7 +165,7 @@ async fn on_docker_the_mounter_is_confined_and_starts_again_when_it_has_ended() 
     let host = inspected.host_config.unwrap();
     assert_eq!((host.network_mode.as_deref(), host.readonly_rootfs), (Some("none"), Some(true)));
     let writable = inspected.mounts.unwrap().into_iter().filter(|mount| mount.rw == Some(true));
-    assert_eq!(writable.map(|mount| mount.name).collect::<Vec<_>>(), [Some(volume(&bench))]);
+    assert_eq!(writable.map(|mount| mount.name).collect::<Vec<_>>(), [Some(STORE.to_owned())]);
     let status = std::fs::read_to_string(format!("/proc/{}/status", inspected.state.unwrap().pid.unwrap())).unwrap();
     assert!(status.contains("Seccomp:\t2"), "{status}");
 
@@ -170,7 +183,7 @@ async fn on_docker_the_mounter_is_confined_and_starts_again_when_it_has_ended() 
 async fn on_docker_a_step_keeps_its_files_when_its_worker_is_killed_and_volumes_are_pruned() {
     let bench = supervised().await;
     let docker = behind().await;
-    let spec = ContainerSpec { for_resets: true, ..bench.spec("true") };
+    let spec = ContainerSpec { wants_root: true, ..bench.spec("true") };
     let container = spec.name.clone();
     bench
         .before_its_death(async move |engine| {
@@ -179,19 +192,17 @@ async fn on_docker_a_step_keeps_its_files_when_its_worker_is_killed_and_volumes_
         })
         .await;
     until_removed(&docker, &mounter(&bench)).await;
-    assert!(docker.remove_volume(&volume(&bench), None::<RemoveVolumeOptions>).await.is_err());
+    assert!(docker.remove_volume(STORE, None::<RemoveVolumeOptions>).await.is_err());
 
     bench.adopt(&container, Offsets::default()).await.unwrap();
-    let copy = bench.snapshot();
-    bench.engine.commit(&container, &copy).await.unwrap();
-    assert_eq!(bench.run(&bench.spec_on(copy.as_str(), "cat /f")).await.text(), "kept\n");
-    bench.engine.destroy(&bench.resettable(bench.spec("true")).await).await.unwrap();
+    bench.engine.snapshots().await.unwrap();
     assert_eq!(bench.run_in(&container, "cat /f").await.text(), "kept\n");
+    let (copy, holder) = (bench.snapshot(), holder_of(&container).await);
+    bench.engine.commit(&container, &copy).await.unwrap();
     bench.engine.destroy(&container).await.unwrap();
-    assert_eq!(in_volume(&bench).await, [""; 0]);
-    let volume = volume(&bench);
+    assert!(!holder.exists());
+    assert_eq!(bench.run(&bench.spec_on(copy.as_str(), "cat /f")).await.text(), "kept\n");
     bench.clean().await;
-    assert!(docker.inspect_volume(&volume).await.is_err());
 }
 
 /// The Engine mounts the volume again, with the files of all of the worker's steps.
@@ -199,7 +210,7 @@ async fn on_docker_a_step_keeps_its_files_when_its_worker_is_killed_and_volumes_
 #[ignore = "long: an edge case of a real Engine"]
 async fn on_docker_no_command_starts_in_a_container_that_somebody_has_restarted() {
     let bench = supervised().await;
-    let spec = ContainerSpec { for_resets: true, ..bench.spec("true") };
+    let spec = ContainerSpec { wants_root: true, ..bench.spec("true") };
     let container = spec.name.clone();
     bench.before_its_death(async move |engine| create(&engine, &spec).await.resettable.unwrap()).await;
     let at_once = RestartContainerOptions { t: Some(0), ..Default::default() };
@@ -217,7 +228,7 @@ async fn on_docker_a_step_gets_an_ordinary_container_if_the_mounter_does_not_sta
     bench.begun().await.exec_mode().await.unwrap();
     std::fs::write(bench.duty.dir.join("c/mount"), "in the way of the mounter's directory").unwrap();
     for _ in 0..2 {
-        let spec = ContainerSpec { for_resets: true, ..bench.spec_on(IMAGE, "echo works") };
+        let spec = ContainerSpec { wants_root: true, ..bench.spec_on(IMAGE, "echo works") };
         assert_eq!(bench.create(&spec).await.resettable, Err(ContainerUse::NoLayers));
         assert_eq!(read(bench.start(&spec).await).await.text(), "works\n");
     }
@@ -239,16 +250,6 @@ async fn on_docker_a_port_that_is_still_held_prevents_a_reset() {
 
 fn mounter(bench: &Bench<DockerEngine>) -> String {
     format!("longshore.{}.mount", bench.duty.worker)
-}
-
-fn volume(bench: &Bench<DockerEngine>) -> String {
-    format!("longshore-roots-{}", bench.duty.worker)
-}
-
-/// The containers that have files in the worker's volume.
-async fn in_volume(bench: &Bench<DockerEngine>) -> Vec<String> {
-    let directory = PathBuf::from(behind().await.inspect_volume(&volume(bench)).await.unwrap().mountpoint);
-    std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
 }
 
 async fn until_removed(docker: &Docker, container: &str) {

@@ -158,7 +158,7 @@ fn scratch_container(job: &Job, fence: &Fence, image: String) -> ContainerSpec {
         tenant: job.tenant.clone(),
         shape: Shape::default(),
         hosts: Vec::new(),
-        for_resets: false,
+        wants_root: policy::staged_form(job) == SnapshotForm::Fastest,
     }
 }
 
@@ -173,10 +173,8 @@ async fn make<E: Engine>(
 ) -> Result<(), End> {
     let spec = &task.job.spec;
     let form = policy::staged_form(&task.job);
-    if form == SnapshotForm::Fastest {
-        context.engine.expect_snapshot(&scratch.name);
-    }
     let volumes = container::create(context, scratch).await.map_err(End::unprepared)?.volumes;
+    context.engine.expect_snapshot(&scratch.name);
     let to = Destination { container: &scratch.name, user: spec.user.as_deref(), caches: &[] };
     let write = async {
         let Content::Base { source, deleted, .. } = content else {

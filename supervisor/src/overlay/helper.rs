@@ -1,4 +1,4 @@
-//! The program of a worker's helper containers (`src/bin/viewer.rs`), which have rights that the worker lacks. It
+//! The program of a worker's helper containers (`src/bin/helper.rs`), which have rights that the worker lacks. It
 //! answers the calls of a [`LayerStore`], gives containers a new [`Root`], or [routes](crate::network).
 //!
 //! The helper always keeps one idle connection open to the worker's socket, and exits when that connection closes, so
@@ -10,28 +10,33 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
 
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
 use super::connection::Connection;
-use super::{LayerStore, Root, root, store};
+use super::store::Store;
+use super::{LayerStore, Root, STORE_AT, calls, root};
 
 /// The first byte of a connection says what the worker uses it for.
 const FOR_ROOT: u8 = 0;
 const FOR_STORE: u8 = 1;
 const FOR_ROUTER: u8 = 2;
 
-/// The timeout for a call to the [`LayerStore`]. A sync may have to write gigabytes to a slow disk.
-const STORE_ANSWER: Duration = Duration::from_mins(10);
-
-/// The timeout for a switch of roots, which may have to wait until an earlier step's files are deleted.
-const ROOT_ANSWER: Duration = Duration::from_mins(2);
+/// The timeout for a call to the [`LayerStore`] or a [`Root`]. A sync may have to write gigabytes to a slow disk.
+const ANSWER: Duration = Duration::from_mins(10);
 
 /// Serves a worker's requests until the worker disconnects.
 pub fn serve(socket: &Path) {
+    // The runtime usually sets this mask, and creates mount points under it.
+    rustix::process::umask(0o022.into());
+    // Each container takes a dozen descriptors. If this fails, the worker only gets fewer roots.
+    let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
     let mut purpose = [0];
     while let Ok(mut stream) = UnixStream::connect(socket)
         && stream.read_exact(&mut purpose).is_ok()
     {
         let serve = match purpose {
-            [FOR_STORE] => store::serve,
+            [FOR_STORE] => |worker| calls::serve(&Store(STORE_AT.into()), worker),
             [FOR_ROUTER] => |worker: Connection| crate::network::serve(worker.0.into_inner()),
             _ => root::serve,
         };
@@ -44,15 +49,15 @@ pub fn serve(socket: &Path) {
 /// Dedicates the helper's idle connection to one container's roots. An error means that the helper has exited.
 pub fn claim_root(mut stream: UnixStream) -> io::Result<Root> {
     stream.write_all(&[FOR_ROOT])?;
-    stream.set_read_timeout(Some(ROOT_ANSWER))?;
+    stream.set_read_timeout(Some(ANSWER))?;
     Ok(Root(Connection(BufReader::new(stream))))
 }
 
 /// Like [`claim_root`], but for a call to the [`LayerStore`].
 pub fn claim_store(mut stream: UnixStream) -> io::Result<LayerStore> {
     stream.write_all(&[FOR_STORE])?;
-    stream.set_read_timeout(Some(STORE_ANSWER))?;
-    stream.set_write_timeout(Some(STORE_ANSWER))?;
+    stream.set_read_timeout(Some(ANSWER))?;
+    stream.set_write_timeout(Some(ANSWER))?;
     Ok(LayerStore(Connection(BufReader::new(stream))))
 }
 

@@ -1,15 +1,17 @@
-"""An exchange that is interrupted at any point gives no wrong file, damages no other image, and leaves nothing."""
+"""A snapshot that is interrupted at any point gives no wrong file, damages no other image, and leaves nothing."""
 
 import json
 import uuid
 from functools import partial
+from pathlib import Path
 
 import pytest
 
 from tests.harness import ADMIN, BUSYBOX, TIMEOUT_S, as_root, until
+from tests.harness.engines import in_store
 
 from .disks import NOT_ROOT, own_host
-from .holding_proxy import LOAD, HoldingProxy, StallingProxy
+from .holding_proxy import HoldingProxy, StallingProxy
 
 STORES = ["overlay2", "containerd"]
 CHECK = "seq 400000 | cmp - /numbers; [ ! -e /bin/yes ]"
@@ -17,10 +19,9 @@ NUMBERS_BYTES = 2_688_895
 
 # The Engine has executed the call, and the worker has not got its answer.
 POINTS = {
-    "placeholder loaded": LOAD,
-    "swapped": rb"POST \S*/containers/\S*/wait",
+    "container started": rb"POST \S*/containers/\S*\.[0-9a-f]{32}\.\d+/start",
+    "kept, and not named": rb"POST \S*/tag\?\S*longshore-base",
     "half unpacked": rb"GET ",  # a call to the coordinator
-    "named": rb"POST \S*/images/longshore-draft\S*/tag",
 }
 
 
@@ -42,6 +43,7 @@ def check_saved(user, host, *images):
     user.stop()
     saved = host.disk.folder / "saved.tar"
     host.docker("save", "--output", saved, *images)
+    host.remove_stacks()
     host.docker("rmi", *{*images, *host.images("longshore/cache")})
     until("the layers are gone", lambda: host.sizes("numbers") == [])
     host.docker("load", "--input", saved)
@@ -50,19 +52,22 @@ def check_saved(user, host, *images):
 
 
 def check_host(user, host):
-    """Stops the fleet. All snapshots must be whole, and must take all their files with them."""
+    """Stops the fleet. All snapshots must be whole, and nothing else may be left."""
     user.stop()
-    assert host.docker("ps", "--all", "--quiet") == ""
-    assert host.images("longshore-draft") == []
-    snapshots = host.images("longshore/cache")
-    assert any(name.endswith(".local") for name in snapshots)
-    for snapshot in snapshots:
-        run_with_docker(host, snapshot, CHECK)
-    host.docker("rmi", *snapshots)
+    assert host.containers() == []
+    assert host.images("longshore-draft") == host.stored("holders") == []
+    layers = host.stored("layers")
+    assert 0 < len(layers) == len(host.stacks())
+    in_store("for it in layers/*/fs; do seq 400000 | cmp - $it/numbers; [ -c $it/usr/bin/yes ]; done", host.docker)
+    assert "longshore-layers" not in Path("/proc/self/mountinfo").read_text()
+    # A transfer that has failed is repeated with ordinary layers.
+    for image in host.images("longshore/cache"):
+        run_with_docker(host, image, CHECK)
+        host.docker("rmi", image)
+    host.remove_stacks()
     run_with_docker(host, BUSYBOX, "[ ! -e /numbers ]; [ -e /bin/yes ]")
     host.docker("save", "--output", host.disk.folder / "saved.tar", BUSYBOX)
     assert host.sizes("numbers") == []
-    assert host.sizes(".longshore-placeholder") == []
 
 
 @pytest.mark.sampled("store")
@@ -76,10 +81,10 @@ def test_a_fault_at_each_point(user, store, fault, layer):
         start()
         user.worker(ADMIN, "--pool", "sender")
         for point, call in POINTS.items():
-            if (layer, point) in [("received", "swapped"), ("own", "half unpacked")]:
+            if (layer, point) in [("received", "container started"), ("own", "half unpacked")]:
                 continue
             print(point)
-            # After this run the worker has passed its trial, which makes the same calls.
+            # After this run the worker has started its helpers.
             assert user.run(*pipeline(**keys)).outcome() == "passed"
             proxy = blobs if point == "half unpacked" else engine
             proxy.hold(call)
@@ -98,8 +103,8 @@ def test_a_fault_at_each_point(user, store, fault, layer):
                 host.cut_power()
             else:
                 host.docker("system", "prune", "--force")
-                # As `--all` would, which would also take the base image, and no registry has that.
-                host.docker("image", "prune", "--all", "--force", "--filter", "label=longshore.exchanged-above")
+                # Those of a step's container and of the store's own helper are in use.
+                host.docker("volume", "prune", "--force")
             proxy.release()
             if fault in ("worker", "power"):
                 start()
@@ -120,7 +125,7 @@ def test_two_workers_share_an_engine_and_one_is_not_root(user, store):
             parent, child = pipeline(name=f"parent-{number}", pool=maker)
             steps += [parent, child | {"name": f"child-{number}", "from": parent["name"], "pool": reader}]
         user.ok("submit", "--watch", user.file(*steps))
-        assert [name.endswith(".local") for name in host.images("longshore/cache")] == [True] * 4
+        assert (len(host.stacks()), host.images("longshore/cache")) == (4, [])
         check_host(user, host)
 
 
@@ -131,8 +136,7 @@ def test_a_person_gets_an_ordinary_image(user, store):
         host.start_worker()
         parent, child = pipeline()
         above = user.run(parent, child | {"snapshot": "always"}).steps["s"]["attempts"][0]["snapshot"]
-        [exchanged] = host.images("longshore/cache")
-        assert exchanged.endswith(".local")
+        assert (len(host.stacks()), host.images("longshore/cache")) == (1, [])
         cached = user.run(parent | {"snapshot": "always"}, child).steps["parent"]["attempts"][0]["snapshot"]
         check_saved(user, host, above, cached)
 
@@ -155,14 +159,33 @@ def test_a_person_gets_an_ordinary_image_above_a_received_layer(user, store):
         user.worker(ADMIN, "--pool", "sender")
         parent, child = pipeline(pool="sender")
         above = user.run(parent, child | {"snapshot": "always"}).steps["s"]["attempts"][0]["snapshot"]
-        assert [name.endswith(".local") for name in host.images("longshore/cache")] == [True]
+        assert (len(host.stacks()), host.images("longshore/cache")) == (1, [])
         check_saved(user, host, above)
 
 
-def test_exchanged_layers_count_when_a_flat_copy_needs_room(user):
+def test_holes_that_would_fill_the_disk_are_not_copied(user):
     with own_host(user) as host:
-        host.start_worker("--pool", "exchanges")
+        host.start_worker("--pool", "layers")
         user.worker(ADMIN, "--docker", host.engine, "--snapshots", "commit")
-        parent, child = pipeline(pool="exchanges", run="truncate -s 1G /holes")
-        user.ok("submit", user.file(parent, child | {"run": "true", "snapshot": "always"}))
-        until("the copy is refused", lambda: "takes at least" in user.call("why", "last", "s")[1])
+        parent, child = pipeline(pool="layers", run="truncate -s 1G /holes")
+        user.ok("submit", user.file(parent, child | {"run": "true"}))
+        until("the copy is refused", lambda: "sparse files are written in full" in user.call("why", "last", "s")[1])
+
+
+def test_snapshots_go_with_their_image_and_a_tag_goes_with_the_store(user):
+    with own_host(user) as host:
+        host.start_worker()
+        container = host.docker("create", BUSYBOX, "true").strip()
+        image = host.docker("commit", container, "other:1").strip()
+        assert user.run(*pipeline(image="other:1")).outcome() == "passed"
+        host.wait_for_removals()
+        host.docker("rmi", "--force", image)
+        until("the layer is gone", lambda: host.sizes("numbers") == [])
+
+        assert user.run(*pipeline()).outcome() == "passed"
+        host.worker.terminate()
+        host.worker.wait()
+        assert host.images("longshore-base")
+        host.docker("volume", "rm", "longshore-layers")
+        host.start_worker()
+        until("the image has lost its tag", lambda: host.images("longshore-base") == [])

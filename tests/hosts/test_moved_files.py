@@ -35,7 +35,7 @@ def lines(text, kind):
 
 
 def check_chain(user, seed, here, there, moves_holes):
-    """Three exchanged layers move `there`, get one more, and move back. Returns the files of the last layer."""
+    """Three layers move `there`, get one more, and move back. Returns the files of the last layer."""
 
     def step(name, parent, pool, verb):
         start = {"from": parent} if parent else {"image": IMAGE}
@@ -76,4 +76,4 @@ def test_a_child_sees_its_parents_files_everywhere(user, image_tar, through):
                 pushed = f"{registry.host}/snapshots:{snapshot.removeprefix('longshore/').replace(':', '-')}"
                 run = ["docker", "--host", services.engine(2), "run", "--rm", "--network", "none", pushed]
                 assert lines(as_root(*run, *PROGRAM.split(), "look"), "file") == files, "with plain Docker"
-        assert any(name.endswith(".local") for name in host.images("longshore/cache"))
+        assert host.stacks()

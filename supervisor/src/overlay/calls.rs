@@ -1,0 +1,291 @@
+//! The calls with which a worker uses the [store](super::store). A thread of the worker answers them if the worker has
+//! the rights, and a [helper](super::helper) does so otherwise.
+
+use std::io::{self, BufRead as _, BufReader, BufWriter, Read, Write};
+use std::net::Shutdown;
+use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::check_rights;
+use super::connection::Connection;
+use super::dump::dump;
+use super::pack::pack;
+use super::restore::restore;
+use super::store::{Changes, Cursor, Freeze, Ground, Holder, Inventory, Removal, Stack, Store};
+use super::survey::{Listing, Survey};
+
+/// The size of the chunks in which a layer is sent. Larger ones would not fit into a socket's buffer.
+const CHUNK_BYTES: usize = 128 * 1024;
+
+/// The kind of archive that holds a layer's files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum LayerFormat {
+    /// An ordinary OCI layer, which every Engine loads.
+    Tar,
+    /// An exact copy of the directory, which only a worker can restore.
+    Dump,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Call {
+    Find(String),
+    FindLayer(String),
+    Touch(String),
+    GiveName {
+        layer: String,
+        snapshot: String,
+    },
+    Remove(String, Removal),
+    RemoveOn(String),
+    Inventory,
+    Changes(Cursor),
+    UnusedBases,
+    ForgetBase(String),
+    Sync,
+    Survey(String),
+    /// The answer is a series of lengths, each followed by so many bytes. It ends with a zero or an error.
+    Pack(String, LayerFormat),
+    OfHolder(String, HolderCall),
+}
+
+#[derive(Serialize, Deserialize)]
+enum HolderCall {
+    Hold(Ground, Option<String>),
+    /// The dump follows the call.
+    Restore,
+    List,
+    Freeze {
+        layer: String,
+        boot: String,
+        how: Freeze,
+    },
+    Survey,
+    Keep,
+    Remove {
+        waits: bool,
+    },
+}
+
+/// Access to the store, for one call. All methods block.
+#[derive(Debug)]
+pub struct LayerStore(pub(super) Connection);
+
+impl LayerStore {
+    /// Uses the store in this directory, with this process's own [rights](super::check_rights).
+    pub fn own(directory: PathBuf) -> io::Result<Self> {
+        let (near, far) = UnixStream::pair()?;
+        std::thread::Builder::new().spawn(move || serve(&Store(directory), Connection(BufReader::new(far))))?;
+        Ok(Self(Connection(BufReader::new(near))))
+    }
+
+    /// Finds a snapshot, unless it has lost a layer.
+    pub fn find(self, snapshot: String) -> io::Result<Option<Stack>> {
+        self.call(&Call::Find(snapshot))
+    }
+
+    /// Like [`find`](Self::find), by the id of the top layer.
+    pub fn find_layer(self, layer: String) -> io::Result<Option<Stack>> {
+        self.call(&Call::FindLayer(layer))
+    }
+
+    /// Records that a snapshot was just used. Returns whether it exists.
+    pub fn touch(self, snapshot: String) -> io::Result<bool> {
+        self.call(&Call::Touch(snapshot))
+    }
+
+    /// Gives a layer a snapshot's name, in place of the layer that has it. The name is on the disk afterwards.
+    pub fn give_name(self, layer: String, snapshot: String) -> io::Result<()> {
+        self.call(&Call::GiveName { layer, snapshot })
+    }
+
+    /// Removes a snapshot's name, and deletes the layers that nothing else needs. Returns whether it existed.
+    pub fn remove(self, snapshot: String, removal: Removal) -> io::Result<bool> {
+        self.call(&Call::Remove(snapshot, removal))
+    }
+
+    /// Removes the snapshots that rest on the image with this id.
+    pub fn remove_on(self, base: String) -> io::Result<()> {
+        self.call(&Call::RemoveOn(base))
+    }
+
+    /// Lists the store, after deleting the layers that a crash has left without a reference.
+    pub fn inventory(self) -> io::Result<Inventory> {
+        self.call(&Call::Inventory)
+    }
+
+    /// The snapshots that have changed. Returns `None` if changes have been missed.
+    pub fn changes(self, since: Cursor) -> io::Result<Option<Changes>> {
+        self.call(&Call::Changes(since))
+    }
+
+    /// The ids of the base images on which nothing rests any more.
+    pub fn unused_bases(self) -> io::Result<Vec<String>> {
+        self.call(&Call::UnusedBases)
+    }
+
+    /// Forgets a base image, unless something rests on it. Returns whether it is forgotten.
+    pub fn forget_base(self, base: String) -> io::Result<bool> {
+        self.call(&Call::ForgetBase(base))
+    }
+
+    /// Writes all that is on the store's file system to the disk.
+    pub fn sync(self) -> io::Result<()> {
+        self.call(&Call::Sync)
+    }
+
+    /// Measures a layer.
+    pub fn survey(self, layer: String) -> io::Result<Survey> {
+        self.call(&Call::Survey(layer))
+    }
+
+    /// Reads a layer as an archive. That is complete only if it ends without an error, and if the layer still exists.
+    pub fn pack(mut self, layer: String, format: LayerFormat) -> io::Result<impl Read + Send> {
+        self.0.send(&Call::Pack(layer, format))?;
+        Ok(ChunkReader { store: self, left: 0, has_ended: false })
+    }
+
+    /// Creates a holder for a layer that will rest on `below`. It is removed when the result is dropped.
+    pub fn hold(mut self, holder: String, ground: Ground, below: Option<String>) -> io::Result<Held> {
+        self.0.send(&Call::OfHolder(holder, HolderCall::Hold(ground, below)))?;
+        self.0.answer().map(|()| Held { _open: self })
+    }
+
+    /// Unpacks a dump into a new holder.
+    pub fn restore(mut self, holder: String, mut dump: impl Iterator<Item = impl AsRef<[u8]>>) -> io::Result<()> {
+        self.0.send(&Call::OfHolder(holder, HolderCall::Restore))?;
+        let stream = self.0.0.get_mut();
+        let sent = dump.try_for_each(|chunk| stream.write_all(chunk.as_ref())).and(stream.shutdown(Shutdown::Write));
+        // If the other side has stopped reading, its answer says why.
+        self.0.answer::<()>().and(sent)
+    }
+
+    /// Lists what a holder has written, unless that is frozen.
+    pub fn list(self, holder: String) -> io::Result<Option<Listing>> {
+        self.call(&Call::OfHolder(holder, HolderCall::List))
+    }
+
+    /// Takes what a holder has written for a layer with this id. If an earlier call has done so, that layer stays.
+    /// `boot` is the id of the host's current boot.
+    pub fn freeze(self, holder: String, layer: String, boot: String, how: Freeze) -> io::Result<Stack> {
+        self.call(&Call::OfHolder(holder, HolderCall::Freeze { layer, boot, how }))
+    }
+
+    /// Measures what a holder has written, frozen or not.
+    pub fn survey_holder(self, holder: String) -> io::Result<Survey> {
+        self.call(&Call::OfHolder(holder, HolderCall::Survey))
+    }
+
+    /// Adds a holder's frozen layer to the store. Its files must be on the disk, and nothing may write to them any
+    /// more. Without a name, the layer goes with the holder.
+    pub fn keep(self, holder: String) -> io::Result<()> {
+        self.call(&Call::OfHolder(holder, HolderCall::Keep))
+    }
+
+    /// Deletes a holder, and the layers that only it has kept. Unless `waits`, a holder that is in use stays.
+    pub fn remove_holder(self, holder: String, waits: bool) -> io::Result<()> {
+        self.call(&Call::OfHolder(holder, HolderCall::Remove { waits }))
+    }
+
+    fn call<T: DeserializeOwned>(mut self, call: &Call) -> io::Result<T> {
+        self.0.send(call)?;
+        self.0.answer()
+    }
+}
+
+/// Keeps a holder that no container has.
+#[derive(Debug)]
+pub struct Held {
+    _open: LayerStore,
+}
+
+/// Answers one call.
+pub(super) fn serve(store: &Store, mut worker: Connection) -> io::Result<()> {
+    let worker = &mut worker;
+    match worker.receive()? {
+        Call::Find(snapshot) => worker.reply(store.find(&snapshot)),
+        Call::FindLayer(layer) => worker.reply(store.find_layer(&layer)),
+        Call::Touch(snapshot) => worker.reply(store.touch(&snapshot)),
+        Call::GiveName { layer, snapshot } => worker.reply(store.give_name(&layer, &snapshot)),
+        Call::Remove(snapshot, removal) => worker.reply(store.remove(&snapshot, removal)),
+        Call::RemoveOn(base) => worker.reply(store.remove_on(&base)),
+        Call::Inventory => worker.reply(store.inventory()),
+        Call::Changes(since) => worker.reply(store.changes(since)),
+        Call::UnusedBases => worker.reply(store.unused_bases()),
+        Call::ForgetBase(base) => worker.reply(store.forget_base(&base)),
+        Call::Sync => worker.reply(store.sync()),
+        Call::Survey(layer) => worker.reply(store.files(&layer).and_then(|files| Survey::of(&files))),
+        Call::Pack(layer, format) => {
+            let out = BufWriter::with_capacity(CHUNK_BYTES, ChunkWriter(worker));
+            let packed = check_rights().and_then(|()| store.files(&layer)).and_then(|files| match format {
+                LayerFormat::Tar => pack(&files, out),
+                LayerFormat::Dump => dump(&files, out),
+            });
+            worker.reply(packed.map(|()| 0))
+        }
+        Call::OfHolder(id, call) => serve_holder(&Holder::at(store, &id)?, call, worker),
+    }
+}
+
+fn serve_holder(holder: &Holder, call: HolderCall, worker: &mut Connection) -> io::Result<()> {
+    match call {
+        HolderCall::Hold(ground, below) => {
+            let busy = check_rights().and_then(|()| holder.create(&ground));
+            let busy =
+                busy.and_then(|busy| holder.hold_next(below.as_deref()).and_then(|_| holder.advance()).map(|_| busy));
+            if worker.reply(busy.as_ref().map(drop).map_err(|error| io::Error::other(error.to_string()))).is_ok() {
+                // The worker sends nothing more, so this returns when it closes the connection.
+                let _ = worker.0.fill_buf();
+            }
+            drop(busy);
+            holder.remove(true)
+        }
+        HolderCall::Restore => {
+            let restored = restore(&holder.upper(), BufReader::with_capacity(CHUNK_BYTES, &mut worker.0));
+            worker.reply(restored)
+        }
+        HolderCall::List => worker.reply((!holder.is_frozen()).then(|| Listing::of(&holder.upper())).transpose()),
+        HolderCall::Freeze { layer, boot, how } => worker.reply(holder.freeze(&layer, &boot, how)),
+        HolderCall::Survey => worker.reply(holder.files().and_then(|files| Survey::of(&files))),
+        HolderCall::Keep => worker.reply(holder.keep()),
+        HolderCall::Remove { waits } => worker.reply(holder.remove(waits)),
+    }
+}
+
+struct ChunkWriter<'a>(&'a mut Connection);
+
+impl Write for ChunkWriter<'_> {
+    fn write(&mut self, chunk: &[u8]) -> io::Result<usize> {
+        if !chunk.is_empty() {
+            self.0.reply(Ok(chunk.len()))?;
+            self.0.0.get_mut().write_all(chunk)?;
+        }
+        Ok(chunk.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+struct ChunkReader {
+    store: LayerStore,
+    /// The unread bytes of the current chunk.
+    left: usize,
+    has_ended: bool,
+}
+
+impl Read for ChunkReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.left == 0 && !self.has_ended {
+            self.left = self.store.0.answer()?;
+            self.has_ended = self.left == 0;
+        }
+        let count = self.left.min(buffer.len());
+        self.store.0.0.read_exact(&mut buffer[..count])?;
+        self.left -= count;
+        Ok(count)
+    }
+}
