@@ -25,9 +25,10 @@ const PREPARED: &str = "longshore-bench/prepared:latest";
 /// A script that creates a small project. Each data row must find the project unchanged.
 const PREPARE: &str = "mkdir /repo; cd /repo; for n in $(seq 100); do echo value = 0 > m$n.py; done";
 
-/// A script that imitates applying a patch and testing it. It fails if an earlier row has left a trace.
+/// Scripts that imitate applying a patch and testing it. The first fails if an earlier row has left a trace.
 const PATCH: &str = "cd /repo; [ ! -e new.py ]; read line < m1.py; [ \"$line\" = 'value = 0' ]; echo value = 1 > m1.py; \
-                     echo value = 2 > new.py; rm m2.py; python3 -c 'import m1, m3, new; assert m1.value + new.value == 3'";
+                     echo value = 2 > new.py; rm m2.py";
+const TEST: &str = "cd /repo; python3 -c 'import m1, m3, new; assert m1.value + new.value == 3'";
 const TOUCH: &str = "touch /repo/m1.py";
 
 /// `nobody`, who is given the group of the Engine's socket.
@@ -39,6 +40,8 @@ pub(crate) struct Batch {
     /// Holds a copy of the program, its files and both state directories, because the ordinary user may not have access
     /// to the checkout.
     dir: TempDir,
+    /// The rates of Longshore's last run that are baselines too.
+    own_baselines: Vec<f64>,
 }
 
 impl Batch {
@@ -73,6 +76,10 @@ const fn with_python(name: &'static str, title: &'static str) -> Figure {
     Figure { limit: Some(limit), ..figure(name, title, 12.0) }
 }
 
+const fn in_two_steps(name: &'static str, title: &'static str) -> Figure {
+    Figure { baseline: "the same rows in one step", ..figure(name, title, 0.75) }
+}
+
 impl Row for Batch {
     const FIGURES: &'static [Figure] = &[
         with_python(
@@ -94,6 +101,8 @@ impl Row for Batch {
             baseline: "the same rows without a network",
             ..figure("rows-allow", "1,000 rows that only touch a file, with an allow list", 0.8)
         },
+        in_two_steps("rows-two-steps", "1,000 rows that change files in one step and run Python in another, as root"),
+        in_two_steps("rows-two-steps-user", "1,000 rows of these two steps, as an ordinary user"),
     ];
 
     async fn set_up(testbed: &Testbed) -> Result<Self> {
@@ -112,14 +121,19 @@ impl Row for Batch {
         std::fs::write(at("tasks.jsonl"), tasks.concat())?;
         let none = &serde_json::json!("none");
         let allow = &serde_json::json!({"allow": ["packages.test"]});
-        for (file, script, network) in
-            [("patch.yaml", PATCH, none), ("touch.yaml", TOUCH, none), ("allow.yaml", TOUCH, allow)]
-        {
-            let steps = serde_json::json!([
-                {"name": "prepare", "image": PYTHON, "run": PREPARE},
-                {"name": "solve", "from": "prepare", "for_each": {"file": "tasks.jsonl", "key": "task_id"},
-                 "run": script, "network": network},
-            ]);
+        let both = &format!("{PATCH}; {TEST}");
+        for (file, script, then, network) in [
+            ("patch.yaml", both.as_str(), None, none),
+            ("touch.yaml", TOUCH, None, none),
+            ("allow.yaml", TOUCH, None, allow),
+            ("two.yaml", PATCH, Some(TEST), none),
+        ] {
+            let mut steps = vec![
+                serde_json::json!({"name": "prepare", "image": PYTHON, "run": PREPARE}),
+                serde_json::json!({"name": "solve", "from": "prepare", "run": script, "network": network,
+                                   "for_each": {"file": "tasks.jsonl", "key": "task_id"}}),
+            ];
+            steps.extend(then.map(|run| serde_json::json!({"name": "test", "from": "solve", "run": run})));
             std::fs::write(at(file), serde_json::json!({"name": "batch", "steps": steps}).to_string())?;
         }
         for home in ["root", "user"] {
@@ -128,30 +142,26 @@ impl Row for Batch {
         for path in [dir.path(), &at("user")] {
             chown(path, Some(USER), Some(USER))?;
         }
-        let xargs = Xargs::tune(testbed, PREPARED, &["sh", "-ec", PATCH]).await?;
-        Ok(Self { testbed: testbed.clone(), xargs, dir })
+        let xargs = Xargs::tune(testbed, PREPARED, &["sh", "-ec", both]).await?;
+        Ok(Self { testbed: testbed.clone(), xargs, dir, own_baselines: Vec::new() })
     }
 
     async fn ours(&mut self) -> Result<Vec<f64>> {
-        let patch = "patch.yaml";
-        let touch = "touch.yaml";
-        Ok(vec![
-            self.rows(patch, false).await?,
-            self.rows(patch, true).await?,
-            self.rows(touch, false).await?,
-            self.rows("allow.yaml", false).await?,
-        ])
+        let mut rates = Vec::new();
+        for (file, as_user) in
+            [("patch", false), ("patch", true), ("touch", false), ("allow", false), ("two", false), ("two", true)]
+        {
+            rates.push(self.rows(&format!("{file}.yaml"), as_user).await?);
+        }
+        self.own_baselines = vec![rates[2], rates[0], rates[1]];
+        Ok(rates)
     }
 
     async fn baseline(&mut self) -> Result<Vec<f64>> {
         // The baseline is measured for only one user, because the Docker Engine does the same work for every user.
-        let patch = self.xargs.rate(CONTAINERS, &["sh", "-ec", PATCH]).await?;
-        Ok(vec![
-            patch,
-            patch,
-            self.xargs.rate(CONTAINERS, &["sh", "-ec", TOUCH]).await?,
-            self.rows("touch.yaml", false).await?,
-        ])
+        let patch = self.xargs.rate(CONTAINERS, &["sh", "-ec", &format!("{PATCH}; {TEST}")]).await?;
+        let touch = self.xargs.rate(CONTAINERS, &["sh", "-ec", TOUCH]).await?;
+        Ok([&[patch, patch, touch], self.own_baselines.as_slice()].concat())
     }
 
     fn settings(&self) -> String {
