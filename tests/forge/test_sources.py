@@ -291,6 +291,25 @@ def test_a_base_and_its_deltas_give_what_is_in_the_directory(project):
     assert project.snapshots(), "no base was staged"
 
 
+@pytest.mark.parametrize(
+    "case", [pytest.param("staged", marks=pytest.mark.short), "plain Docker", "parent of rows", "long path"]
+)
+def test_a_step_renames_a_directory_of_its_sources_after_every_edit(project, case):
+    """If the kernel refuses, `mv` copies, and the file gets another inode."""
+    directory = "/".join(["d" * 100] * 3) if case == "long path" else "d0"
+    project.write(large_tree(random.Random(SEED)) | {f"{directory}/mine": ""})
+    rename = f"before=$(stat -c %i {directory}/mine); mv {directory} /moved; [ $(stat -c %i /moved/mine) = $before ]"
+    step = {"name": "test", "workdir": "/src", "run": rename} | SOURCES
+    rows = [{"name": "rows", "from": "test", "for_each": {"file": "rows.jsonl"}, "run": "cat /moved/mine"}]
+    (project.user.home / "rows.jsonl").write_text("{}\n")
+    flags = ["--snapshots", "commit"] if case == "plain Docker" else []
+    for edit in range(3):
+        project.write({"README": f"edit {edit}"})
+        ended = project.user.run(step, *(rows if case == "parent of rows" else []), flags=flags)
+        assert ended.outcome("test") == "passed", ended.text
+    assert bool(project.snapshots()) == (case == "staged")
+
+
 @pytest.mark.parametrize("lost", ["rm -r blobs", "truncate --size -9 source-indexes/*"])
 def test_without_its_base_or_its_index_a_directory_is_packed_whole(project, lost):
     project.write(large_tree(random.Random(1)))

@@ -48,7 +48,8 @@ def write(path, content, hole=0):
 
 def change_one(rng):
     paths = list(tree())
-    new = rng.choice([ROOT, *(it for it in paths if has_type(it, stat.S_ISDIR))]) + b"/" + rng.choice(NAMES)
+    directories = [ROOT, *(it for it in paths if has_type(it, stat.S_ISDIR))]
+    new = rng.choice(directories) + b"/" + rng.choice(NAMES)
     old = rng.choice(paths or [new])
     # Replace seldom, or the tree would stay tiny.
     either = old if rng.random() < 0.1 else new + b"%d" % rng.randrange(10)
@@ -59,6 +60,7 @@ def change_one(rng):
         lambda: write(either, b"end", hole=1 << 20),
         lambda: cleared(old),
         lambda: os.rename(old, new),
+        lambda: os.rename(rng.choice(directories), new + b"%d" % rng.randrange(10)),
         lambda: os.link(old, new, **itself),
         lambda: os.symlink(rng.choice([old, b"/etc", b"..//./x/", b"t" * 300]), cleared(either)),
         lambda: os.mkfifo(cleared(either)),
@@ -74,22 +76,24 @@ def change_one(rng):
 
 
 def look():
-    """Sockets are left out, because no later step gets them."""
+    """Every kind of snapshot keeps the lines `file`. Sockets are left out, because no later step gets them."""
     first_names = {}
     for path in [ROOT, *tree()]:
         about = os.lstat(path)
         names = sorted(os.listxattr(path, follow_symlinks=False))
-        facts = [path, stat.filemode(about.st_mode), about.st_uid, about.st_gid, about.st_mtime_ns]
-        facts += [(name, os.getxattr(path, name, follow_symlinks=False)) for name in names]
+        attributes = {name: os.getxattr(path, name, follow_symlinks=False) for name in names}
+        facts = [path, stat.filemode(about.st_mode), about.st_uid, about.st_gid]
         if stat.S_ISREG(about.st_mode):
             with open(path, "rb") as file:
                 facts += [about.st_size, zlib.crc32(file.read()), first_names.setdefault(about.st_ino, path)]
+            facts += [about.st_mtime_ns // 10**9, attributes.get("security.capability")]
             if about.st_blocks * 512 < about.st_size:
                 print("holes", path)
         elif stat.S_ISLNK(about.st_mode):
             facts.append(os.readlink(path))
         if not stat.S_ISSOCK(about.st_mode):
             print("file", *facts)
+            print("exact", path, about.st_mtime_ns, attributes)
 
 
 if __name__ == "__main__":

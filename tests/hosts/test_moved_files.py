@@ -1,17 +1,19 @@
 """Whatever a step does to its files, its child sees the same: on this host, on the other store, and from a registry."""
 
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
-from tests.harness import ADMIN, BUSYBOX, SEED, as_root, services, shell
+from tests.harness import ADMIN, BUSYBOX, SCALE, SEED, as_root, services, shell
 
 from .disks import NOT_ROOT, own_host
 from .registry import running_registry
 
 IMAGE = "longshore-test/random-files:latest"
 PROGRAM = "/usr/bin/python3 -BS /random_files.py"
-CHAINS = 4
+CHAINS = 2 * SCALE
+EXACT = ("file", "exact")
 
 
 @pytest.fixture(scope="module")
@@ -30,12 +32,15 @@ def image_tar(tmp_path_factory):
     return folder / "image.tar"
 
 
-def lines(text, kind):
-    return [line for line in text.splitlines() if line.startswith(kind)]
+def lines(text, kinds):
+    return [line for line in text.splitlines() if line.startswith(kinds)]
 
 
-def check_chain(user, seed, here, there, moves_holes):
-    """Three layers move `there`, get one more, and move back. Returns the files of the last layer."""
+def check_chain(user, seed, here, there, kinds):
+    """Three layers move `there`, get one more, and move back. These `kinds` of lines must stay the same.
+
+    Returns the last snapshot, and the log of the step that has made it.
+    """
 
     def step(name, parent, pool, verb):
         start = {"from": parent} if parent else {"image": IMAGE}
@@ -55,25 +60,41 @@ def check_chain(user, seed, here, there, moves_holes):
     logs = {name: user.ok("logs", "last", name) for name in ended.steps}
     assert lines(logs["three"], "file"), logs
     for child, parent in [("beside", "three"), ("moved", "three"), ("back", "four")]:
-        assert lines(logs[child], "file") == lines(logs[parent], "file"), child
-        if moves_holes or child == "beside":
-            assert lines(logs[child], "holes") == lines(logs[parent], "holes"), child
-    return ended.steps["four"]["attempts"][0]["snapshot"], lines(logs["four"], "file")
+        assert lines(logs[child], kinds) == lines(logs[parent], kinds), child
+    return ended.steps["four"]["attempts"][0]["snapshot"], logs["four"]
+
+
+@contextmanager
+def two_engines(user, image_tar, through):
+    """Gives a host beside the usual Engine, and the flags that make snapshots move `through` a registry or not."""
+    with own_host(user, "containerd") as host, running_registry(user.home) as registry:
+        for engine in (services.engine(), host.engine):
+            as_root("docker", "--host", engine, "import", image_tar, IMAGE)
+        yield host, registry, ["--registry", f"{registry.upstream}/snapshots"] if through == "registry" else []
+
+
+def check_both_directions(user, kinds):
+    """The workers have the pools `containerd` and `overlay2`."""
+    pools = ["containerd", "overlay2"]
+    return [check_chain(user, seed, *pools[:: 1 if seed % 2 else -1], kinds) for seed in range(SEED, SEED + CHAINS)]
 
 
 @pytest.mark.parametrize("through", [pytest.param("coordinator", marks=pytest.mark.short), "registry"])
 def test_a_child_sees_its_parents_files_everywhere(user, image_tar, through):
-    with own_host(user, "containerd") as host, running_registry(user.home) as registry:
-        for engine in (services.engine(), host.engine):
-            as_root("docker", "--host", engine, "import", image_tar, IMAGE)
-        flags = ["--registry", f"{registry.upstream}/snapshots"] if through == "registry" else []
+    with two_engines(user, image_tar, through) as (host, registry, flags):
         host.start_worker("--pool", "containerd", *flags, prefix=NOT_ROOT)
         user.worker(ADMIN, "--pool", "overlay2", "--slots", "1", *flags)
-        for seed in range(SEED, SEED + (CHAINS if flags else 2)):
-            pools = ["containerd", "overlay2"][:: 1 if seed % 2 else -1]
-            snapshot, files = check_chain(user, seed, *pools, moves_holes=not flags)
+        for snapshot, log in check_both_directions(user, EXACT if flags else (*EXACT, "holes")):
             if flags:
                 pushed = f"{registry.host}/snapshots:{snapshot.removeprefix('longshore/').replace(':', '-')}"
                 run = ["docker", "--host", services.engine(2), "run", "--rm", "--network", "none", pushed]
-                assert lines(as_root(*run, *PROGRAM.split(), "look"), "file") == files, "with plain Docker"
+                assert lines(as_root(*run, *PROGRAM.split(), "look"), EXACT) == lines(log, EXACT), "with plain Docker"
         assert host.stacks()
+
+
+@pytest.mark.parametrize("through", ["coordinator", "registry"])
+def test_files_move_to_and_from_a_worker_that_only_commits(user, image_tar, through):
+    with two_engines(user, image_tar, through) as (host, _, flags):
+        host.start_worker("--pool", "containerd", *flags)
+        user.worker(ADMIN, "--pool", "overlay2", "--slots", "1", "--snapshots", "commit", *flags)
+        check_both_directions(user, "file")

@@ -4,6 +4,7 @@ import pytest
 
 from tests.harness import ADMIN, BINARY
 from tests.hosts.disks import own_host
+from tests.hosts.test_moved_files import EXACT, check_both_directions, image_tar, two_engines  # noqa: F401
 from tests.hosts.test_own_layers import CHECK, STORES, check_saved, pipeline
 
 
@@ -21,6 +22,18 @@ def test_snapshots_move_in_both_directions(user, old, store):
         assert ended.outcome() == "passed"
         assert [len(step["attempts"]) for step in ended.steps.values()] == [1, 1, 1]
         assert len(host.stacks()) == 1
+
+
+@pytest.mark.releases(first="0.4.0")
+@pytest.mark.parametrize("through", ["coordinator", "registry"])
+@pytest.mark.parametrize("way", ["own", "commit"])
+def test_random_files_move_in_both_directions(user, old, image_tar, through, way):  # noqa: F811
+    with two_engines(user, image_tar, through) as (host, _, flags):
+        host.start_worker("--pool", "containerd", *flags, *(["--snapshots", "commit"] if way == "commit" else []))
+        user.binary = old
+        user.worker(ADMIN, "--pool", "overlay2", "--slots", "1", *flags)
+        user.binary = BINARY
+        check_both_directions(user, EXACT if way == "own" else "file")
 
 
 @pytest.mark.releases(first="0.4.0")

@@ -188,10 +188,21 @@ pub(crate) fn limit(kind: Kind, config: &Config, needs_disk: bool, is_stopping: 
     Limit { count, time }
 }
 
-/// Whether a step can take turns in one container with other steps. The Engine cannot commit such a container.
+/// Whether a step runs on a root of the worker's own, where its host has those. A step whose files must become an
+/// ordinary image does not, because a commit is quicker than loading that image, which may need all of its base again.
+pub(crate) fn wants_root(job: &Job) -> bool {
+    job.may_exchange || !may_be_committed(job)
+}
+
+/// Whether a step that has got its root can rename the directories of a snapshot, as it can rename its own.
+pub(crate) fn renames_directories(job: &Job) -> bool {
+    wants_root(job) && base_form(job) == SnapshotForm::Fastest && job.spec.features.shape.gpus == 0
+}
+
+/// Whether a step can take turns in one container with other steps.
 pub(crate) fn shares_with_siblings(job: &Job) -> bool {
     let features = &job.spec.features;
-    (job.may_exchange || !may_be_committed(job)) && features.shares_containers() && !features.fresh
+    wants_root(job) && features.shares_containers() && !features.fresh
 }
 
 /// Whether a step's container might be committed, either when the step ends or later while the container is kept for a
@@ -229,7 +240,7 @@ pub(crate) fn base_form(job: &Job) -> SnapshotForm {
 /// The kind of image for a step's staged sources. Any but an ordinary one would be copied again for each ordinary
 /// snapshot.
 pub(crate) fn staged_form(job: &Job) -> SnapshotForm {
-    let is_fastest = base_form(job) == SnapshotForm::Fastest && (job.may_exchange || !may_be_committed(job));
+    let is_fastest = base_form(job) == SnapshotForm::Fastest && wants_root(job);
     if is_fastest { SnapshotForm::Fastest } else { SnapshotForm::Ordinary }
 }
 

@@ -13,6 +13,7 @@ use super::check_rights;
 use super::connection::Connection;
 use super::dump::dump;
 use super::pack::pack;
+use super::renamed::resolve;
 use super::restore::restore;
 use super::store::{Changes, Cursor, Freeze, Ground, Holder, Inventory, Removal, Stack, Store};
 use super::survey::{Listing, Survey};
@@ -57,6 +58,7 @@ enum HolderCall {
     /// The dump follows the call.
     Restore,
     List,
+    Resolve,
     Freeze {
         layer: String,
         boot: String,
@@ -167,6 +169,12 @@ impl LayerStore {
         self.call(&Call::OfHolder(holder, HolderCall::List))
     }
 
+    /// Replaces what a container has written by a copy in which each renamed directory has all of its files. Only a
+    /// [helper](super::helper) can do that. No command may run on the container's current root afterwards.
+    pub fn resolve(self, holder: String) -> io::Result<()> {
+        self.call(&Call::OfHolder(holder, HolderCall::Resolve))
+    }
+
     /// Takes what a holder has written for a layer with this id. If an earlier call has done so, that layer stays.
     /// `boot` is the id of the host's current boot.
     pub fn freeze(self, holder: String, layer: String, boot: String, how: Freeze) -> io::Result<Stack> {
@@ -247,6 +255,7 @@ fn serve_holder(holder: &Holder, call: HolderCall, worker: &mut Connection) -> i
             worker.reply(restored)
         }
         HolderCall::List => worker.reply((!holder.is_frozen()).then(|| Listing::of(&holder.upper())).transpose()),
+        HolderCall::Resolve => worker.reply(resolve(holder)),
         HolderCall::Freeze { layer, boot, how } => worker.reply(holder.freeze(&layer, &boot, how)),
         HolderCall::Survey => worker.reply(holder.files().and_then(|files| Survey::of(&files))),
         HolderCall::Keep => worker.reply(holder.keep()),

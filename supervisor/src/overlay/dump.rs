@@ -59,18 +59,14 @@ pub(super) struct Properties {
 }
 
 pub(super) fn dump(layer: &Path, out: impl Write) -> io::Result<()> {
-    Dump { out, is_exact: true }.write_layer(layer)
+    Dump { out, is_exact: true }.write_layer(layer, None)
 }
 
-/// Like [`dump`], but keeps only what `docker commit` keeps: no holes, no fractions of seconds, and of a file's
-/// attributes only its capabilities.
-pub(super) fn dump_as_committed(layer: &Path, out: impl Write) -> io::Result<()> {
-    Dump { out, is_exact: false }.write_layer(layer)
-}
-
-struct Dump<W> {
-    out: W,
-    is_exact: bool,
+pub(super) struct Dump<W> {
+    pub(super) out: W,
+    /// Otherwise it keeps only what `docker commit` keeps: no holes, no fractions of seconds, and of a file's attributes
+    /// only its capabilities.
+    pub(super) is_exact: bool,
 }
 
 impl<W: Write> Archive for Dump<W> {
@@ -108,8 +104,9 @@ impl<W: Write> Archive for Dump<W> {
 }
 
 impl<W: Write> Dump<W> {
-    fn write_layer(mut self, layer: &Path) -> io::Result<()> {
-        tree::read(layer, &mut self)?;
+    /// The arguments are those of [`tree::read`].
+    pub(super) fn write_layer(mut self, layer: &Path, merged: Option<&Path>) -> io::Result<()> {
+        tree::read(layer, merged, &mut self)?;
         self.write(&Item::End)?;
         self.out.flush()
     }

@@ -1,5 +1,5 @@
 //! Makes the Engine's layers visible in the helper container, read-only. The helper starts before it is known where they
-//! are, so it takes them from the process that has started a step's container, which is containerd's shim.
+//! are, so it takes them later from its own parent, which is containerd's shim.
 
 use std::fs::{self, File, Metadata};
 use std::io;
@@ -17,10 +17,9 @@ use crate::mounts;
 const AT: &str = "/dev/engine";
 
 /// Returns the metadata of an overlay's root, and the paths at which this process sees its layers, topmost first.
-/// `process` is the directory in `/proc` of the container's first process.
-pub(super) fn open(overlay: &Overlay, process: &Path, own_namespace: &File) -> io::Result<(Metadata, Vec<PathBuf>)> {
+pub(super) fn open(overlay: &Overlay, own_namespace: &File) -> io::Result<(Metadata, Vec<PathBuf>)> {
     check_rights()?;
-    attach(overlay.home(), process, own_namespace)?;
+    attach(overlay.home(), own_namespace)?;
     let here =
         |path: &PathBuf| path.strip_prefix(overlay.home()).map(|it| Path::new(AT).join(it)).map_err(io::Error::other);
     let upper = here(&overlay.upper)?;
@@ -33,14 +32,14 @@ pub(super) fn open(overlay: &Overlay, process: &Path, own_namespace: &File) -> i
     Ok((fs::metadata(upper)?, overlay.lower.iter().map(here).collect::<io::Result<_>>()?))
 }
 
-fn attach(home: &Path, process: &Path, own_namespace: &File) -> io::Result<()> {
+/// `home` is the directory that holds all of the Engine's layers.
+pub(super) fn attach(home: &Path, own_namespace: &File) -> io::Result<()> {
     static ATTACHED: Mutex<Option<PathBuf>> = Mutex::new(None);
     let mut attached = ATTACHED.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(first) = &*attached {
         return if first == home { Ok(()) } else { Err(io::Error::other("the Engine has moved its layers")) };
     }
-    let status = fs::read_to_string(process.join("status"))?;
-    let shim = status.lines().find_map(|line| line.strip_prefix("PPid:")).unwrap_or_default().trim();
+    let shim = std::os::unix::process::parent_id();
     let directory = follow(File::open(format!("/proc/{shim}/root"))?, home)?;
     // Leave out the mounts below, which are the roots of containers. The helper must not keep them.
     let flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC | OpenTreeFlags::AT_EMPTY_PATH;

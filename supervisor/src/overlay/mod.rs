@@ -1,7 +1,7 @@
 //! The overlay that is a container's root: its layers, and its replacement (`docs/internals/decisions/roots.md`).
 //!
 //! `mount` describes the Engine's overlay, whose layers `engine_layers` finds. A `root` is an overlay of our own, which
-//! a running container gets in its place, with its `mount_points`.
+//! a running container gets in its place, with its `mount_points`. `renamed` frees a layer from the paths of those below.
 //!
 //! The `store` has the layers that steps have written. `survey` measures one, and `tree` reads it, which `pack` writes as
 //! a tar. `dump` and `restore` copy it. A worker reaches all this by `calls`, and through a [`helper`].
@@ -16,6 +16,7 @@ pub mod helper;
 mod mount;
 mod mount_points;
 mod pack;
+mod renamed;
 mod restore;
 mod root;
 mod store;

@@ -20,7 +20,7 @@ const NO_ACL: [u8; 4] = [2, 0, 0, 0];
 
 pub(super) fn pack(layer: &Path, out: impl Write) -> io::Result<()> {
     let mut tar = Tar { builder: Builder::new(out), has_default_acl: Vec::new() };
-    tree::read(layer, &mut tar)?;
+    tree::read(layer, None, &mut tar)?;
     tar.builder.into_inner()?.flush()
 }
 

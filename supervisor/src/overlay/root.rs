@@ -4,7 +4,9 @@
 //!
 //! ```text
 //! e0, e1, …, s0, s1, …   links to the layers of the Engine and of the store, because mount options must fit into 4 KiB
+//! home                   a link to where the Engine keeps its layers on the host
 //! next, old              the upper directories of the next root and, until it is deleted, of the last one
+//! unresolved             the current upper directory, if `upper` is its copy (see `renamed`)
 //! work0, work1           the work directories, which the roots use in turn
 //! mount                  where a root is mounted for a moment
 //! ```
@@ -30,9 +32,8 @@ use super::{Overlay, STORE_AT};
 use crate::wire::{MOUNTED_AT, ROOTS_AT};
 use crate::{files, mounts};
 
-/// Without `volatile`, each switch would sync the whole disk. With any of the others, an upper directory would refer to
-/// files outside itself, and could not move to another host.
-const OPTIONS: &str = "volatile,index=off,metacopy=off,redirect_dir=off";
+/// With either of these, an upper directory would refer to files outside itself, and could not move to another host.
+const OPTIONS: &str = "index=off,metacopy=off";
 
 /// A new container, in which no command has run.
 #[derive(Debug, Serialize, Deserialize)]
@@ -51,6 +52,8 @@ pub struct RootOrder {
     pub ground: Ground,
     /// The top layer of its first root. `None` gives it only the files of its image.
     pub layer: Option<String>,
+    /// Whether its steps can rename a directory of a lower layer, which plain Docker refuses.
+    pub renames: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -145,6 +148,7 @@ struct Container {
     init: Option<PathBuf>,
     /// The layers of the store, lowest first.
     layers: Vec<String>,
+    renames: bool,
     /// The owner, mode and time of `/`.
     top: Metadata,
     mounts: Vec<Mount>,
@@ -156,14 +160,12 @@ struct Container {
 
 impl Container {
     fn open(order: &RootOrder) -> io::Result<Self> {
-        #[expect(deprecated, reason = "`unshare` is unsound only for the table of descriptors, which stays shared")]
-        rustix::thread::unshare(UnshareFlags::FS)?;
-        let own_namespace = File::open("/proc/thread-self/ns/mnt")?;
+        let own_namespace = isolate_thread()?;
         let process = PathBuf::from(format!("/proc/{}", order.pid));
         let namespace = File::open(process.join("ns/mnt"))?;
         let all = mounts::of(&process)?;
         let mounts = within(&namespace, &own_namespace, || take_mounts(order, &all))?;
-        let (top, lower) = engine_layers::open(&order.overlay, &process, &own_namespace)?;
+        let (top, lower) = engine_layers::open(&order.overlay, &own_namespace)?;
 
         let disk = File::open(STORE_AT)?;
         // An overlay that spans file systems shows other device or inode numbers than a new container's.
@@ -176,13 +178,27 @@ impl Container {
         for name in work.into_iter().chain(["mount"]) {
             fs::create_dir(holder.path(name))?;
         }
+        symlink(order.overlay.home(), holder.path("home"))?;
         for (index, layer) in lower.iter().enumerate() {
             symlink(layer, holder.path(&format!("e{index}")))?;
         }
         let engines_layers = lower.len();
         let init = lower.into_iter().next().filter(|_| engines_layers > order.ground.base.layers);
-        let layers = Vec::new();
-        Ok(Self { own_namespace, namespace, holder, disk, engines_layers, init, layers, top, mounts, work, next: None })
+        let (layers, renames, next) = (Vec::new(), order.renames, None);
+        Ok(Self {
+            own_namespace,
+            namespace,
+            holder,
+            disk,
+            engines_layers,
+            init,
+            layers,
+            renames,
+            top,
+            mounts,
+            work,
+            next,
+        })
     }
 
     /// Makes `layer` the top layer of the next root.
@@ -212,6 +228,7 @@ impl Container {
         self.reset()?;
         // Delete the original of a copied layer first, so that it is not written in vain.
         self.holder.delete("old")?;
+        self.holder.delete("unresolved")?;
         rustix::fs::syncfs(&self.disk).or_else(|error| self.holder.store.spoil_holders().and(Err(error.into())))
     }
 
@@ -226,12 +243,13 @@ impl Container {
         fchown(&upper, Some(self.top.uid()), Some(self.top.gid()))?;
         upper.set_permissions(self.top.permissions())?;
 
-        let ours = (0..self.layers.len()).rev().map(|index| format!("s{index}"));
-        let lower: Vec<_> = ours.chain((0..self.engines_layers).map(|index| format!("e{index}"))).collect();
-        let options = CString::new(format!("lowerdir={},upperdir=next,workdir={work},{OPTIONS}", lower.join(":")))?;
-        // `fsconfig` would need no mount point, but before Linux 6.8 it takes at most 256 bytes of layers.
-        mount("overlay", "mount", "overlay", MountFlags::empty(), options.as_c_str())
-            .map_err(failed("mounting a volatile overlay, which needs Linux 5.10"))?;
+        let lower = lower_layers(self.layers.len(), self.engines_layers);
+        let renames = if self.renames { "on" } else { "off" };
+        // Without `volatile`, each switch would sync the whole disk.
+        mount_overlay(
+            &self.holder,
+            &format!("lowerdir={lower},upperdir=next,workdir={work},volatile,redirect_dir={renames}"),
+        )?;
         let root = mounts::clone(Path::new("mount"));
         unmount("mount", UnmountFlags::DETACH)?;
         let root = root?;
@@ -255,6 +273,27 @@ impl Container {
         pivot_root(".", ".").map_err(failed("pivot_root"))?;
         Ok(unmount(".", UnmountFlags::DETACH)?)
     }
+}
+
+/// Gives this thread a root and a working directory of its own, and returns its mount namespace.
+pub(super) fn isolate_thread() -> io::Result<File> {
+    #[expect(deprecated, reason = "`unshare` is unsound only for the table of descriptors, which stays shared")]
+    rustix::thread::unshare(UnshareFlags::FS)?;
+    File::open("/proc/thread-self/ns/mnt")
+}
+
+/// Lists a holder's links to so many layers of the store and of the Engine, topmost first.
+pub(super) fn lower_layers(ours: usize, engines: usize) -> String {
+    let ours = (0..ours).rev().map(|index| format!("s{index}"));
+    ours.chain((0..engines).map(|index| format!("e{index}"))).collect::<Vec<_>>().join(":")
+}
+
+/// Enters a holder's directory, and mounts an overlay at `mount` there.
+pub(super) fn mount_overlay(holder: &Holder, options: &str) -> io::Result<()> {
+    chdir(&holder.directory)?;
+    // `fsconfig` would need no mount point, but before Linux 6.8 it takes at most 256 bytes of layers.
+    mount("overlay", "mount", "overlay", MountFlags::empty(), CString::new(format!("{options},{OPTIONS}"))?.as_c_str())
+        .map_err(failed("mounting an overlay, which needs Linux 5.10"))
 }
 
 /// Checks that this thread is in the right container, takes the store's volume away from it, and opens the mounts that

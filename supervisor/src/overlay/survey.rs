@@ -4,8 +4,10 @@ use std::io;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::Path;
 
+use rustix::fs::lgetxattr;
 use serde::{Deserialize, Serialize};
 
+use super::tree::REDIRECT;
 use super::walk;
 use crate::wire::Contents;
 
@@ -49,14 +51,18 @@ pub struct Listing {
     /// The Unix socket files, by their paths in the container. The supervisor checks each path before it removes
     /// anything. `None` if there are too many or a name is not UTF-8, so that the supervisor must search for them.
     pub sockets: Option<Vec<String>>,
+    /// Whether it has a directory of a lower layer under another path. Such a layer must be
+    /// [resolved](super::LayerStore::resolve).
+    pub has_renamed: bool,
 }
 
 impl Listing {
     /// Lists a layer's directory without following links.
     pub fn of(layer: &Path) -> io::Result<Self> {
-        let mut listing = Self { contents: Contents::default(), sockets: Some(Vec::new()) };
-        walk(layer, |path, _, kind| -> io::Result<()> {
+        let mut listing = Self { contents: Contents::default(), sockets: Some(Vec::new()), has_renamed: false };
+        walk(layer, |path, entry, kind| -> io::Result<()> {
             listing.contents.add_name(path);
+            listing.has_renamed |= kind.is_dir() && lgetxattr(entry.path(), REDIRECT, &mut [0_u8; 0]).is_ok();
             if kind.is_socket() {
                 match (&mut listing.sockets, path.to_str()) {
                     (Some(found), Some(path)) if found.len() < SOCKETS_MAX => found.push(format!("/{path}")),

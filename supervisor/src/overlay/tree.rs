@@ -20,8 +20,11 @@ const ATTRIBUTE_BYTES_MAX: usize = 64 * 1024;
 /// With the value `y`, this attribute hides what lower layers have in a directory.
 pub(super) const OPAQUE: &[u8] = b"trusted.overlay.opaque";
 
+/// Marks a renamed directory, whose files are under another path in the layers below.
+pub(super) const REDIRECT: &[u8] = b"trusted.overlay.redirect";
+
 /// With these attributes, a file's content is somewhere in a lower layer.
-const INDIRECT: [&[u8]; 2] = [b"trusted.overlay.redirect", b"trusted.overlay.metacopy"];
+const INDIRECT: [&[u8]; 2] = [REDIRECT, b"trusted.overlay.metacopy"];
 
 pub(super) struct LayerFile {
     /// The path within the layer.
@@ -51,25 +54,28 @@ pub(super) trait Archive {
 }
 
 enum Todo {
-    Add(PathBuf),
+    /// A path within the layer, and where that is on the host.
+    Add(PathBuf, PathBuf),
     Leave(Box<LayerFile>),
 }
 
-/// Passes everything in a layer to `archive`, except for sockets.
-pub(super) fn read(layer: &Path, archive: &mut impl Archive) -> io::Result<()> {
-    let mut tree = Tree { layer, todo: Vec::new(), linked: HashMap::new(), buffer: vec![0; ATTRIBUTE_BYTES_MAX] };
-    tree.enter(Path::new(""))?;
+/// Passes everything in a layer to `archive`, except for sockets. `merged` is an overlay that has this layer on top. A
+/// renamed directory is read there, and passed on as one that hides the layers below.
+pub(super) fn read(layer: &Path, merged: Option<&Path>, archive: &mut impl Archive) -> io::Result<()> {
+    let mut tree = Tree { merged, todo: Vec::new(), linked: HashMap::new(), buffer: vec![0; ATTRIBUTE_BYTES_MAX] };
+    tree.enter(Path::new(""), layer)?;
     while let Some(next) = tree.todo.pop() {
         match next {
             Todo::Leave(directory) => archive.leave(&directory)?,
-            Todo::Add(path) => {
-                let file = tree.describe(&path)?;
+            Todo::Add(path, on_host) => {
+                let file = tree.describe(&path, on_host)?;
                 if !file.about.file_type().is_socket() {
                     archive.add(&file)?;
                 }
                 if file.about.is_dir() {
+                    let on_host = file.on_host.clone();
                     tree.todo.push(Todo::Leave(Box::new(file)));
-                    tree.enter(&path)?;
+                    tree.enter(&path, &on_host)?;
                 }
             }
         }
@@ -78,7 +84,7 @@ pub(super) fn read(layer: &Path, archive: &mut impl Archive) -> io::Result<()> {
 }
 
 struct Tree<'a> {
-    layer: &'a Path,
+    merged: Option<&'a Path>,
     /// A stack, because a step chooses the depth of the tree.
     todo: Vec<Todo>,
     /// The first path of each inode that has several.
@@ -87,18 +93,22 @@ struct Tree<'a> {
 }
 
 impl Tree<'_> {
-    fn enter(&mut self, directory: &Path) -> io::Result<()> {
-        let names = fs::read_dir(self.layer.join(directory))?.map(|entry| Ok(entry?.file_name()));
+    fn enter(&mut self, directory: &Path, on_host: &Path) -> io::Result<()> {
+        let names = fs::read_dir(on_host)?.map(|entry| Ok(entry?.file_name()));
         let mut names = names.collect::<io::Result<Vec<_>>>()?;
         names.sort_unstable();
-        self.todo.extend(names.into_iter().rev().map(|name| Todo::Add(directory.join(name))));
+        self.todo.extend(names.into_iter().rev().map(|name| Todo::Add(directory.join(&name), on_host.join(name))));
         Ok(())
     }
 
-    fn describe(&mut self, path: &Path) -> io::Result<LayerFile> {
-        let on_host = self.layer.join(path);
+    fn describe(&mut self, path: &Path, mut on_host: PathBuf) -> io::Result<LayerFile> {
         let about = fs::symlink_metadata(&on_host)?;
         let mut attributes = self.attributes(&on_host)?;
+        if let Some(merged) = self.merged.filter(|_| about.is_dir() && attributes.contains_key(REDIRECT)) {
+            attributes.remove(REDIRECT);
+            attributes.insert(OPAQUE.to_vec(), b"y".to_vec());
+            on_host = merged.join(path);
+        }
         let name = path.file_name().unwrap_or_default();
         if Contents::is_reserved(name.as_bytes()) || INDIRECT.iter().any(|name| attributes.contains_key(*name)) {
             return Err(io::Error::other(format!("/{} cannot be copied out of its layer", path.display())));

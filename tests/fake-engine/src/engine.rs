@@ -342,6 +342,10 @@ impl Commands for FakeEngine {
 }
 
 impl Reuse for FakeEngine {
+    fn may_give_roots(&self) -> bool {
+        true
+    }
+
     async fn clean(&self, name: &ContainerName) -> Result<Cleaned, EngineError> {
         let mut state = self.enter("clean").await?;
         let fault = state.faults.unfit.pop_front();

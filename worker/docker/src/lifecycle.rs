@@ -126,6 +126,8 @@ async fn give_root(
         // Only an attempt's own snapshot never passes its name on to another image.
         base_name: SnapshotId(spec.image.clone()).owner().map(|_| spec.image.clone()),
         layer: stack.map(|stack| stack.top().to_owned()),
+        // A row must behave as on a host that gives no roots.
+        renames: spec.wants_root && spec.command.provided.row.is_none(),
         mount_points: mount_points(spec),
         user: containers::unprivileged_user(spec, image.config.as_ref()).map(str::to_owned),
     };

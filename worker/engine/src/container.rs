@@ -127,7 +127,7 @@ pub struct ContainerSpec {
     /// network.
     pub hosts: Vec<String>,
     /// Whether the container should get a root of the worker's own, which makes it [resettable](Created::resettable) and
-    /// its snapshots fast. The first such container starts a helper.
+    /// its snapshots fast. Unless it runs rows, its commands can then rename the directories of its image.
     pub wants_root: bool,
 }
 

@@ -7,6 +7,9 @@ use crate::{ContainerName, EngineError, SnapshotForm};
 
 /// Prepares a container for another command. Only supervised containers run more than one command.
 pub trait Reuse {
+    /// Needs a supervisor. Whether a container that [wants a root](crate::ContainerSpec::wants_root) will probably get one.
+    fn may_give_roots(&self) -> bool;
+
     /// Needs a supervisor. Removes all that a command left behind, except its files (`docs/containers.md`), so that
     /// another command may run in the container. After an error, or [`Cleaned::Unfit`], no further command may run in
     /// it.

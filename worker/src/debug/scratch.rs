@@ -96,7 +96,7 @@ impl<'a, E: Engine> Scratch<'a, E> {
             tenant: self.lineage.tenant.clone(),
             shape,
             hosts: Vec::new(),
-            wants_root: false,
+            wants_root: true,
         };
         self.container = Some(spec.clone());
         container::create(self.context, &spec).await?;

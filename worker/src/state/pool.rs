@@ -5,7 +5,6 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::select_all;
@@ -142,23 +141,11 @@ pub(crate) struct Pool {
     changed: Notify,
     /// The reasons why containers could not be kept for a sibling.
     pub(crate) losses: Losses,
-    has_seen_siblings: AtomicBool,
 }
 
 impl Pool {
     pub(crate) fn new(log: RecordLog) -> Self {
-        Self {
-            log,
-            rows: Mutex::default(),
-            changed: Notify::new(),
-            losses: Losses::default(),
-            has_seen_siblings: AtomicBool::new(false),
-        }
-    }
-
-    /// Whether new containers should be resettable. That holds from the first step that probably has siblings.
-    pub(crate) fn expects_resets(&self, has_siblings: bool) -> bool {
-        self.has_seen_siblings.fetch_or(has_siblings, Ordering::Relaxed) || has_siblings
+        Self { log, rows: Mutex::default(), changed: Notify::new(), losses: Losses::default() }
     }
 
     /// Adds a container to the pool. Nobody can take it until the returned lock is dropped. If the container is kept

@@ -18,7 +18,7 @@ use crate::state::context::Context;
 use crate::state::fork::Fork;
 use crate::state::images::RunImages;
 use crate::state::stop::Stop;
-use crate::workspace::{Inherited, Workspace, commit};
+use crate::workspace::{Inherited, Workspace, commit, container};
 
 /// The result of preparing a step.
 pub(super) enum Prepared {
@@ -82,7 +82,9 @@ async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> 
             admit(context, task).await?;
             if let Some(staged) = stage::find_or_make(context, task, &id.0).await {
                 let fork = Workspace::fork_of_image(&task.job, staged.id.as_str(), task.image);
-                return Box::pin(start_from_staged(context, task, staged, fork)).await;
+                if Box::pin(start_from_staged(context, task, staged, fork)).await? {
+                    return Ok(Prepared::Container);
+                }
             }
             // Steps that start from the same image can reuse each other's containers, like the children of one parent.
             let fork = Workspace::fork_of_image(&task.job, &id.0, task.image);
@@ -98,7 +100,9 @@ async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> 
                 && let Some(staged) = stage::find_or_make(context, task, cached.as_str()).await
             {
                 let fork = Fork::of_parent(AttemptKey::new(execution, attempt), staged.id.clone(), &task.job);
-                return Box::pin(start_from_staged(context, task, staged, Some(fork))).await;
+                if Box::pin(start_from_staged(context, task, staged, Some(fork))).await? {
+                    return Ok(Prepared::Container);
+                }
             }
             let parent = Fence { execution, attempt, owner: context.id.clone() };
             let inherited =
@@ -139,19 +143,24 @@ pub(super) async fn find_image<E: Engine>(
     unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, found).await?
 }
 
+/// Returns `false`, and leaves no container, if the step could tell that its sources were staged.
 async fn start_from_staged<E: Engine>(
     context: &Context<E>,
     task: &mut Task,
     staged: StagedSnapshot,
     fork: Option<Fork>,
-) -> Result<Prepared, End> {
+) -> Result<bool, End> {
     // Report the snapshot with the unpacked sources in the result. Among the rows of a data set, only the row that
     // created the snapshot reports it, because the coordinator's cleanup has to read every row that does.
     if staged.is_new || task.job.spec.features.row.is_none() {
         task.staged = Some(Box::new(staged.id.clone()));
     }
     start_from(context, task, staged.id.to_string(), fork).await?;
-    inject_files(context, task, Some(staged.has)).await.map(|()| Prepared::Container)
+    if staged.has != Staged::Update && task.workspace.lacks_root() {
+        container::remove(context, task.workspace.container()).await;
+        return Ok(false);
+    }
+    inject_files(context, task, Some(staged.has)).await.map(|()| true)
 }
 
 /// Reuses an idle container of the step's group of siblings (`fork`), or else creates a container from `image`.

@@ -19,7 +19,7 @@ use crate::policy::{self, Cause};
 use crate::state::context::Context;
 use crate::state::fork::Fork;
 use crate::state::handle::AttemptHandle;
-use crate::state::pool::{Next, Waiting};
+use crate::state::pool::Waiting;
 
 /// Where a child finds its parent's files.
 pub(crate) enum Inherited {
@@ -92,7 +92,6 @@ impl Workspace {
     ) -> Result<Created, EngineError> {
         self.next = None;
         let origin = fork.map(|fork| self.join(context, job, fork));
-        let wants_root = matches!(self.next, Some(Next::Reset(_))) || policy::keeps_own_layer(job);
         let name = self.container.clone();
         let MadeWith { tenant, network, shape } = self.made_with.clone();
         let hosts = job.spec.features.sidecars().map(|service| service.name.clone()).collect();
@@ -105,7 +104,7 @@ impl Workspace {
             tenant,
             shape,
             hosts,
-            wants_root,
+            wants_root: policy::wants_root(job),
         };
 
         let created = container::create(context, &spec).await?;
@@ -115,6 +114,7 @@ impl Workspace {
             let reason = "supervisors no longer work here".to_owned();
             return Err(EngineError::Refused { operation: "create", status: 409, reason });
         }
+        self.lacks_root = created.resettable.is_err();
         if let Err(why) = created.resettable {
             self.lose(why);
         }

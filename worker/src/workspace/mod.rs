@@ -40,6 +40,8 @@ pub(crate) struct Workspace {
     container: ContainerName,
     made_with: MadeWith,
     supervised: bool,
+    /// Whether the container was created for this attempt, and runs on the Engine's root.
+    lacks_root: bool,
     /// Whether the worker's previous process may have begun to seal the container.
     may_be_sealed: bool,
     /// The kind of snapshot that its files become.
@@ -61,6 +63,7 @@ impl Workspace {
             container: Self::container_of(fence, taken),
             made_with: MadeWith::of(&job.tenant, &job.spec),
             supervised,
+            lacks_root: false,
             may_be_sealed: false,
             form: policy::snapshot_form(job),
             chain: taken.map(|taken| taken.chain).unwrap_or_default(),
@@ -82,6 +85,11 @@ impl Workspace {
     /// Whether a supervisor runs the command.
     pub(crate) fn is_supervised(&self) -> bool {
         self.supervised
+    }
+
+    /// Whether the step has got a new container on the Engine's root.
+    pub(crate) fn lacks_root(&self) -> bool {
+        self.lacks_root
     }
 
     /// For a data row, whether its container was reused, or why it needed a new one. `None` for other steps.

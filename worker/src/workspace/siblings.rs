@@ -24,7 +24,7 @@ use crate::state::pool::{Next, Spare, Waiting};
 const RESET_WAIT: Duration = Duration::from_millis(150);
 
 impl Workspace {
-    /// The siblings of a step without a parent. Returns `None` if its container would not get a root of its own anyway.
+    /// The siblings of a step without a parent. Returns `None` if probably no step would follow it in its container.
     pub(crate) fn fork_of_image(job: &Job, image: &str, hash: Option<ImageHash>) -> Option<Fork> {
         let shares = job.spec.features.row.is_some() || policy::keeps_own_layer(job);
         shares.then(|| Fork::of_image(SnapshotId(image.to_owned()), hash, job))
@@ -80,11 +80,6 @@ impl Workspace {
     /// needs a new container.
     pub(super) fn join<E: Engine>(&mut self, context: &Context<E>, job: &Job, fork: Fork) -> ContainerUse {
         let lost = context.pool.losses.take(&fork);
-        // A cached step has a snapshot even if it has only one child, and the first reset costs a helper container.
-        let has_siblings = job.spec.features.row.is_some()
-            || !fork.snapshot.is_cached()
-            || lost.is_some()
-            || policy::keeps_own_layer(job);
         match lost {
             _ if job.spec.features.fresh => ContainerUse::Fresh,
             _ if self.made_with.misfit(&job.tenant, &job.spec).is_some() => ContainerUse::Unshared,
@@ -93,9 +88,6 @@ impl Workspace {
             lost => {
                 let spare = Spare { first: fork.clone(), fork, is_sealed: false, container: self.container.clone() };
                 self.next = Some(Next::Reset(Box::new(spare)));
-                if !context.pool.expects_resets(has_siblings) {
-                    self.lose(ContainerUse::NoneWaiting);
-                }
                 lost.unwrap_or(ContainerUse::NoneWaiting)
             }
         }

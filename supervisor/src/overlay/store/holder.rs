@@ -3,6 +3,7 @@
 //! ```text
 //! ground    the Ground, as JSON. It is the first thing that a removal deletes
 //! upper     what has been written
+//! copy      a copy of that, while it is made
 //! below     a hard link to the record of the layer below; `next-below` likewise for a root that is being prepared
 //! frozen/   the future layer, from `freeze` to `keep`
 //! made      a hard link to that layer's record
@@ -16,7 +17,7 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, BufReader, BufWriter};
 use std::os::unix::fs::MetadataExt as _;
 use std::panic::resume_unwind;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::SystemTime;
 
@@ -25,7 +26,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Base, Stack, Store, if_new, if_there, read, unix_ms};
 use crate::files;
-use crate::overlay::dump::dump_as_committed;
+use crate::overlay::dump::Dump;
 use crate::overlay::restore::restore;
 
 /// What a pipe holds.
@@ -125,19 +126,25 @@ impl Holder {
         let stack = self.made()?;
         if frozen.exists() && !frozen.join("fs").exists() {
             if_there(fs::rename(self.path("below"), frozen.join("below")))?;
-            fs::rename(if stack.is_copy { self.copy_upper()? } else { self.upper() }, frozen.join("fs"))?;
+            fs::rename(if stack.is_copy { self.copy_upper(false, None)? } else { self.upper() }, frozen.join("fs"))?;
         }
         Ok(stack)
     }
 
-    fn copy_upper(&self) -> io::Result<PathBuf> {
+    /// The ids of the store's layers below the upper directory, lowest first.
+    pub(in crate::overlay) fn layers_below(&self) -> io::Result<Vec<String>> {
+        Ok(read::<Stack>(&self.path("below"))?.map(|below| below.layers).unwrap_or_default())
+    }
+
+    /// Copies the upper directory by a [`Dump`], and returns the copy's path.
+    pub(in crate::overlay) fn copy_upper(&self, is_exact: bool, merged: Option<&Path>) -> io::Result<PathBuf> {
         let (upper, copy) = (self.upper(), self.path("copy"));
         self.delete("copy")?;
         fs::create_dir(&copy)?;
         let (from, to) = io::pipe()?;
         thread::scope(|scope| {
-            let reading =
-                thread::Builder::new().spawn_scoped(scope, || dump_as_committed(&upper, BufWriter::new(to)))?;
+            let dump = Dump { out: BufWriter::new(to), is_exact };
+            let reading = thread::Builder::new().spawn_scoped(scope, || dump.write_layer(&upper, merged))?;
             let written = restore(&copy, BufReader::with_capacity(PIPE_BYTES, from));
             match reading.join().unwrap_or_else(|panic| resume_unwind(panic)) {
                 Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),

@@ -49,6 +49,10 @@ impl Containers for DockerEngine {
 }
 
 impl Reuse for DockerEngine {
+    fn may_give_roots(&self) -> bool {
+        self.parts.supervisors.may_give_roots().is_ok()
+    }
+
     async fn clean(&self, container: &ContainerName) -> Result<Cleaned, EngineError> {
         self.parts.supervisors.clean(container).await
     }

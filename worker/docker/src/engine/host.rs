@@ -14,6 +14,7 @@ impl Host for DockerEngine {
         let info = self.parts.api.limited("info", QUESTION, client.info()).await?;
         self.parts.api.note_data_root(&info);
         self.parts.storage.note(&info);
+        self.parts.supervisors.note_engine(&info);
         self.parts.identity.get_or_init(|| identity_of(&info));
         let version = client.client_version();
         let is_gvisor = |name: &String| {

@@ -1,7 +1,7 @@
 //! Makes a container's snapshot. The Engine commits a container that runs on the Engine's root. For a root of our own:
 //!
 //! ```text
-//! clean ─▶ freeze the upper directory ─▶ leave that root, or end the container ─▶ sync ─▶ keep ─▶ name
+//! clean ─▶ resolve and freeze the upper directory ─▶ leave that root, or end the container ─▶ sync ─▶ keep ─▶ name
 //! ```
 //!
 //! The container's holder records how far that has come. So a second call continues with the same files, even in a
@@ -114,10 +114,11 @@ async fn keep_layer(
     let supervisors = &parts.supervisors;
     let id = || holder.to_owned();
     supervisors.stop_syncing(container.as_str());
-    let (mut may_stay, mut note) = (false, None);
+    let (mut may_stay, mut has_renamed, mut note) = (false, false, None);
     let listed = id();
     if let Some(listing) = supervisors.in_store(|store| store.list(listed)).await? {
         may_stay = clean(parts, container, listing.sockets).await? && !parts.services.may_exist(container);
+        has_renamed = listing.has_renamed;
         // The verdict of a step must not depend on whether its files ever leave this host.
         snapshots::check_names(&listing.contents, container)?;
         if how == Freeze::Copy {
@@ -128,6 +129,10 @@ async fn keep_layer(
     supervisors.change_rooted(container.as_str(), |rooted| rooted.is_sealed = true);
     if !may_stay {
         Box::pin(lifecycle::stop_idle(parts, container)).await?;
+    }
+    if has_renamed {
+        let resolved = id();
+        Box::pin(supervisors.in_mounter(|store| store.resolve(resolved))).await?;
     }
     let (frozen, layer) = (id(), Digest::of(Uuid::new_v4().as_bytes()).hex().to_owned());
     let stack = supervisors.in_store(move |store| store.freeze(frozen, layer, BOOT_ID.clone(), how)).await?;

@@ -92,6 +92,15 @@ impl Supervisors {
         blocking(move || call(store)).await.map(Some).map_err(|error| failed(&error))
     }
 
+    /// Like [`in_store`](Self::in_store), for a call that only the mounter can answer.
+    pub(crate) async fn in_mounter(
+        &self,
+        call: impl FnOnce(LayerStore) -> io::Result<()> + Send + 'static,
+    ) -> Result<(), EngineError> {
+        let store = self.claim_mounter(helper::claim_store).await?;
+        blocking(move || call(store)).await.map_err(|error| failed(&error))
+    }
+
     /// The directory of the store's volume on the Engine's host, if there is such a volume.
     pub(crate) async fn store_directory(&self) -> Result<Option<PathBuf>, EngineError> {
         match self.api.limited("inspect volume", QUESTION, self.api.client().inspect_volume(STORE_VOLUME)).await {

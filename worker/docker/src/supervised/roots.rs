@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
-use bollard::models::{ContainerCreateBody, ContainerInspectResponse, Mount};
+use bollard::models::{ContainerCreateBody, ContainerInspectResponse, Mount, SystemInfo};
 use longshore_engine::{Commands as _, ContainerName, EngineError, ErrorClass, SnapshotWay};
 use longshore_protocol::process::blocking;
 use longshore_protocol::reuse::ContainerUse;
@@ -46,7 +46,15 @@ struct State {
     /// The containers that have a root of their own, by name, until they are removed.
     containers: HashMap<String, Rooted>,
     has_worked: bool,
+    /// Whether the Engine's settings show that no trial would pass.
+    is_hopeless: bool,
     paused_until: Option<Instant>,
+}
+
+impl State {
+    fn is_paused(&self) -> bool {
+        self.is_hopeless || self.paused_until.is_some_and(|until| Instant::now() < until)
+    }
 }
 
 /// A container that has a root of its own.
@@ -76,6 +84,7 @@ pub(crate) struct FirstRoot {
     pub(crate) base: Base,
     pub(crate) base_name: Option<String>,
     pub(crate) layer: Option<String>,
+    pub(crate) renames: bool,
     pub(crate) mount_points: Vec<PathBuf>,
     pub(crate) user: Option<String>,
 }
@@ -87,13 +96,18 @@ impl Supervisors {
             Err(ContainerUse::Disabled)
         } else if self.runtime().is_some() {
             Err(ContainerUse::Runtime)
-        } else if self.mounter.helper.has_failed()
-            || self.roots.state.lock().paused_until.is_some_and(|until| Instant::now() < until)
-        {
+        } else if self.mounter.helper.has_failed() || self.roots.state.lock().is_paused() {
             Err(ContainerUse::NoLayers)
         } else {
             Ok(())
         }
+    }
+
+    /// Spares an Engine whose containers have a user namespace the trial, which would cost each local run a container.
+    pub(crate) fn note_engine(&self, info: &SystemInfo) {
+        let mut options = info.security_options.iter().flatten();
+        self.roots.state.lock().is_hopeless =
+            options.any(|option| ["name=rootless", "name=userns"].contains(&&**option));
     }
 
     /// Why the Engine commits a container, although any kind of snapshot would do.
@@ -120,7 +134,7 @@ impl Supervisors {
 
     /// Gives a new container its first root. After an error, the container must be removed.
     pub(crate) async fn give_root(&self, container: &str, first: FirstRoot) -> Result<(), EngineError> {
-        let FirstRoot { base, base_name, layer, mount_points, user } = first;
+        let FirstRoot { base, base_name, layer, renames, mount_points, user } = first;
         let supervised = self.connected(container)?;
         let holder = supervised.id.clone();
         let own = self.begun()?.files.dir(container);
@@ -147,6 +161,7 @@ impl Supervisors {
                 mount_points: all_points,
                 ground: Ground { base, boot: BOOT_ID.clone() },
                 layer,
+                renames,
             })
         };
         let order = blocking(describe).await.map_err(|error| failed(&error))?;

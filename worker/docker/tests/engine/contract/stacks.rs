@@ -81,6 +81,58 @@ async fn the_mounter_keeps_layers() {
     children_get_the_files_before_and_after_they_are_copied(by_mounter().await).await;
 }
 
+/// Prints the files, and whether two pairs of names still have one inode each.
+const LOOK_AT_RENAMED: &str = "stat -c '%n %F %a %u %h %y' $(find /new /c /second | sort); md5sum /c/file
+    [ ! -e /a ]; [ ! -e /b ]; [ /new/fresh -ef /second ]; [ /c/one -ef /c/two ]; [ -x /new/sbin/x ]";
+
+/// The step's own view is the oracle. A file's inode shows that `mv` has not fallen back to copying.
+async fn renamed_directories_reach_children_and_images(bench: Bench, is_stopped: bool) {
+    let (first, _) =
+        sealed(&bench, IMAGE, &format!("{WRITE}; touch /a/one; ln /a/one /a/two"), SnapshotWay::OwnLayer).await;
+    let more = "mkdir -p /a/old/deep /sbin; touch /a/old/deep/f /a/lost; install /a/lost /sbin/x";
+    let (parent, _) = sealed(&bench, first.as_str(), more, SnapshotWay::OwnLayer).await;
+    let rename = "before=$(stat -c %i /a/file); mkdir /new; mv /a /c; [ $(stat -c %i /c/file) = $before ]
+        mv /c/old /c/older; mv /b /c/older/deep; mv /sbin /new; rm /c/lost; touch /new/fresh; mv /c/older /new
+        touch /new/older/deep/b/fresh; ln -f /new/older/deep/b/fresh /new/fresh; ln /new/fresh /second";
+    let spec = rooted(bench.spec_on(parent.as_str(), &format!("{rename}; {LOOK_AT_RENAMED}")));
+    let left = bench.run(&spec).await;
+    assert_eq!(left.code(), 0, "{left:?}");
+    if is_stopped {
+        bench.engine.retire(&spec.name).await.unwrap();
+    }
+    let id = bench.snapshot();
+    assert_eq!(seal(&bench, &spec.name, &id, SnapshotForm::Fastest).await.way, SnapshotWay::OwnLayer);
+    // A directory's links and time depend on the layer that has it.
+    let files = |text: &str| text.lines().filter(|line| !line.contains(" directory ")).collect::<Vec<_>>().join("\n");
+    for form in [SnapshotForm::Fastest, SnapshotForm::Ordinary] {
+        bench.engine.ensure_form(&id, form, &bench.duty.dir).await.unwrap();
+        assert_eq!(files(&output_on(&bench, &id, LOOK_AT_RENAMED).await), files(&left.text()));
+    }
+    bench.clean().await;
+}
+
+#[tokio::test]
+async fn a_step_renames_the_directories_of_its_snapshot() {
+    renamed_directories_reach_children_and_images(supervised().await, false).await;
+}
+
+#[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
+async fn a_stopped_container_keeps_its_renamed_directories() {
+    renamed_directories_reach_children_and_images(by_mounter().await, true).await;
+}
+
+#[tokio::test]
+async fn a_row_cannot_rename_what_plain_docker_cannot() {
+    let bench = supervised().await;
+    let (parent, _) = sealed(&bench, IMAGE, WRITE, SnapshotWay::OwnLayer).await;
+    let script = "before=$(stat -c %i /a/file); mv /a /c; [ $(stat -c %i /c/file) != $before ]";
+    let mut row = rooted(bench.spec_on(parent.as_str(), script));
+    row.command.provided.row = Some("{}".to_owned());
+    assert_eq!(bench.run(&row).await.code(), 0);
+    bench.clean().await;
+}
+
 #[tokio::test]
 async fn holes_take_no_space_and_a_second_seal_changes_nothing() {
     let bench = supervised().await;

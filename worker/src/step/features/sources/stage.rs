@@ -6,12 +6,13 @@
 //! sources of an earlier run, so the coordinator keeps them out of the images that leave the fleet.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use longshore_engine::{ContainerName, ContainerSpec, Engine, Entrypoint, SnapshotForm};
 use longshore_protocol::features::Shape;
 use longshore_protocol::job::{Job, Network, Source, StepSpec};
 use longshore_protocol::process::ordered_id;
-use longshore_protocol::sources::{Kind, Name, targets_overlap};
+use longshore_protocol::sources::{Kind, Name, name_in_container, targets_overlap};
 use longshore_protocol::{ExecutionId, Fence, InfraStage, SnapshotId};
 
 use super::inject::{Destination, Layers};
@@ -27,6 +28,9 @@ use crate::workspace::{commit, container};
 /// The minimum size of a source's base tar for it to be kept as a snapshot. A smaller base is unpacked in less time
 /// than a container takes to start.
 const BASE_BYTES_MIN: u64 = 4 << 20;
+
+/// The overlay refuses to move a directory of a lower layer whose path is longer than this (`redirect_max`).
+const PATH_BYTES_MAX: usize = 256;
 
 /// The Engine mounts something at or below these paths, so a commit does not include files that are written there.
 const MOUNTED: [&str; 4] = ["/dev", "/etc", "/proc", "/sys"];
@@ -44,6 +48,11 @@ pub(crate) struct StagedSnapshot {
 /// cached snapshot that the step would otherwise start from.
 pub(crate) async fn find_or_make<E: Engine>(context: &Context<E>, task: &Task, from: &str) -> Option<StagedSnapshot> {
     let has = worth_staging(&task.job.spec).filter(|_| task.workspace.is_supervised())?;
+    // A step can rename the directories of sources that were written into its container, and must not lose that. An
+    // update is different: without the cache, its files would come from the parent's snapshot too.
+    if has != Staged::Update && !(policy::renames_directories(&task.job) && context.engine.may_give_roots()) {
+        return None;
+    }
     Box::pin(stage(context, task, from, has)).await
 }
 
@@ -185,8 +194,16 @@ async fn make<E: Engine>(
         if !volumes.is_empty() {
             return Err(unprepared("the image declares VOLUMEs, which no snapshot has".to_owned()));
         }
-        let choose = |name: &[u8]| if deleted.contains(name) { Choice::Skip } else { Choice::Copy };
-        Layers::load(context, source).await?.inject(context, to, Some(&choose)).await.map(drop)
+        let longest = AtomicUsize::new(0);
+        let choose = |name: &[u8]| {
+            longest.fetch_max(name_in_container(&source.target, name).len(), Ordering::Relaxed);
+            if deleted.contains(name) { Choice::Skip } else { Choice::Copy }
+        };
+        Layers::load(context, source).await?.inject(context, to, Some(&choose)).await?;
+        if longest.load(Ordering::Relaxed) >= PATH_BYTES_MAX {
+            return Err(unprepared("a path is too long to be renamed in a snapshot".to_owned()));
+        }
+        Ok(())
     };
     unless_stopped(&mut task.attempt.stop.clone(), InfraStage::Prepare, Box::pin(write)).await??;
     commit::commit(context, &scratch.name, id, Cause::Sources, form).await.map(drop).map_err(End::unprepared)
