@@ -8,7 +8,7 @@ from e2b import Sandbox, SandboxException
 
 from tests.harness import ADMIN, TIMEOUT_S, services, until
 
-from .fleet import containers, out
+from .fleet import api, containers, out
 
 # This command records each of its starts in a file. It prints, waits for a line of input, and prints again.
 COMMAND = "echo ran >>starts; seq 1000; read _; seq 1001 2000"
@@ -56,6 +56,24 @@ def test_a_client_does_not_notice(new_fleet, fault):
     assert out(box, "cat starts") == "ran"
     assert containers(container) and box.kill()
     until("its container is gone", lambda: not containers(container))
+
+
+def test_forks_have_the_directories_that_were_renamed_before_the_worker_was_killed(new_fleet):
+    look = "find /srv/*/ ! -type d -printf '%p %m %u %n %s %b %T@\\n' | sort; ls /usr/share"
+    fleet = new_fleet().start_worker()
+    boxes = [Sandbox.create()]
+    out(boxes[0], "mkdir /srv/0; cd /srv/0; seq 9 >one; ln one two; truncate -s 1T holes", user="root")
+    for n, moved in enumerate(["doc", "misc"]):
+        [answer] = api("POST", f"/sandboxes/{boxes[-1].sandbox_id}/fork").json()
+        boxes.append(Sandbox.connect(answer["sandbox"]["sandboxID"]))
+        renames = f"os.rename('/srv/{n}', '/srv/{n + 1}'); os.rename('/usr/share/{moved}', '/srv/{n + 1}/{moved}')"
+        out(boxes[-1], f'mkdir -p /usr/share/{moved}; python -c "import os; {renames}"', user="root")
+    restart_worker(signal.SIGKILL)(fleet)
+
+    [answer] = api("POST", f"/sandboxes/{boxes[-1].sandbox_id}/fork").json()
+    boxes.append(Sandbox.connect(answer["sandbox"]["sandboxID"]))
+    assert "/srv/2/two 644 root 2" in out(boxes[-1], look) == out(boxes[-2], look)
+    assert all(box.kill() for box in boxes)
 
 
 @pytest.mark.short

@@ -205,10 +205,10 @@ pub(crate) fn shares_with_siblings(job: &Job) -> bool {
     wants_root(job) && features.shares_containers() && !features.fresh
 }
 
-/// Whether a step's container might be committed, either when the step ends or later while the container is kept for a
-/// child step.
+/// Whether a step's container might be committed: when the step ends, while the container is kept for a child step, or
+/// while it is a sandbox.
 fn may_be_committed(job: &Job) -> bool {
-    job.handover != Handover::Nothing || job.hands_over_failed
+    job.handover != Handover::Nothing || job.hands_over_failed || job.spec.features.sandbox.is_some()
 }
 
 /// Whether a step's files may become a layer of the worker's own.
@@ -226,12 +226,12 @@ pub(crate) fn snapshot_form(job: &Job) -> SnapshotForm {
 }
 
 /// The kind of image that a step must start from. A row's verdict must not depend on its host's way, nor on whether its
-/// files are the parent's own inodes, as git's index would. A sandbox is committed while it lives, so it runs on the
-/// Engine's root.
+/// files are the parent's own inodes, as git's index would. A sandbox from a compose file runs on the Engine's root.
 pub(crate) fn base_form(job: &Job) -> SnapshotForm {
     let features = &job.spec.features;
     match features.row {
-        _ if features.sandbox.is_some() || features.push.is_some() => SnapshotForm::Ordinary,
+        _ if features.sandbox.is_some() && !job.may_exchange => SnapshotForm::Ordinary,
+        _ if !features.members().is_empty() || features.push.is_some() => SnapshotForm::Ordinary,
         Some(_) => SnapshotForm::Copies,
         None => SnapshotForm::Fastest,
     }

@@ -9,12 +9,12 @@ fn one_step(sandbox: &Sandbox, script: &str) {
     sandbox.file("p.yaml", &format!("{{name: p, steps: [{{name: a, image: '{BUSYBOX}', run: '{script}'}}]}}"));
 }
 
-/// Starts a run, and returns how many containers it has besides its step's container.
+/// Starts a run, and returns how many containers it has besides its step's container and the mounter.
 fn holders_made(sandbox: &Sandbox) -> usize {
     one_step(sandbox, "echo ready; sleep 600");
     let mut run = Process::start(sandbox.with_docker(&["run", "p.yaml"]));
     run.wait_for("ready");
-    let containers = sandbox.all_containers().len();
+    let containers = sandbox.all_containers().iter().filter(|name| !name.contains(".mount")).count();
     run.signal(Signal::INT);
     run.end();
     containers - 1

@@ -1,6 +1,7 @@
 //! The calls with which a worker uses the [store](super::store). A thread of the worker answers them if the worker has
 //! the rights, and a [helper](super::helper) does so otherwise.
 
+use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, BufWriter, Read, Write};
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
@@ -13,7 +14,7 @@ use super::check_rights;
 use super::connection::Connection;
 use super::dump::dump;
 use super::pack::pack;
-use super::renamed::resolve;
+use super::renamed::{copy_resolved, resolve};
 use super::restore::restore;
 use super::store::{Changes, Cursor, Freeze, Ground, Holder, Inventory, Removal, Stack, Store};
 use super::survey::{Listing, Survey};
@@ -55,6 +56,10 @@ enum Call {
 #[derive(Serialize, Deserialize)]
 enum HolderCall {
     Hold(Ground, Option<String>),
+    HoldCopy {
+        of: String,
+        has_renamed: bool,
+    },
     /// The dump follows the call.
     Restore,
     List,
@@ -155,6 +160,13 @@ impl LayerStore {
         self.0.answer().map(|()| Held { _open: self })
     }
 
+    /// Like [`hold`](Self::hold), for a copy of what another holder has written so far. Only a
+    /// [helper](super::helper) can do that. `has_renamed` is that of the other's [`Listing`].
+    pub fn hold_copy(mut self, holder: String, of: String, has_renamed: bool) -> io::Result<Held> {
+        self.0.send(&Call::OfHolder(holder, HolderCall::HoldCopy { of, has_renamed }))?;
+        self.0.answer().map(|()| Held { _open: self })
+    }
+
     /// Unpacks a dump into a new holder.
     pub fn restore(mut self, holder: String, mut dump: impl Iterator<Item = impl AsRef<[u8]>>) -> io::Result<()> {
         self.0.send(&Call::OfHolder(holder, HolderCall::Restore))?;
@@ -239,17 +251,8 @@ pub(super) fn serve(store: &Store, mut worker: Connection) -> io::Result<()> {
 
 fn serve_holder(holder: &Holder, call: HolderCall, worker: &mut Connection) -> io::Result<()> {
     match call {
-        HolderCall::Hold(ground, below) => {
-            let busy = check_rights().and_then(|()| holder.create(&ground));
-            let busy =
-                busy.and_then(|busy| holder.hold_next(below.as_deref()).and_then(|_| holder.advance()).map(|_| busy));
-            if worker.reply(busy.as_ref().map(drop).map_err(|error| io::Error::other(error.to_string()))).is_ok() {
-                // The worker sends nothing more, so this returns when it closes the connection.
-                let _ = worker.0.fill_buf();
-            }
-            drop(busy);
-            holder.remove(true)
-        }
+        HolderCall::Hold(ground, below) => hold(holder, create(holder, &ground, below.as_deref()), worker),
+        HolderCall::HoldCopy { of, has_renamed } => hold(holder, create_copy(holder, &of, has_renamed), worker),
         HolderCall::Restore => {
             let restored = restore(&holder.upper(), BufReader::with_capacity(CHUNK_BYTES, &mut worker.0));
             worker.reply(restored)
@@ -261,6 +264,32 @@ fn serve_holder(holder: &Holder, call: HolderCall, worker: &mut Connection) -> i
         HolderCall::Keep => worker.reply(holder.keep()),
         HolderCall::Remove { waits } => worker.reply(holder.remove(waits)),
     }
+}
+
+/// Returns the lock of the new holder.
+fn create(holder: &Holder, ground: &Ground, below: Option<&str>) -> io::Result<File> {
+    check_rights()?;
+    let busy = holder.create(ground)?;
+    holder.hold_next(below)?;
+    holder.advance().map(|_| busy)
+}
+
+fn create_copy(holder: &Holder, of: &str, has_renamed: bool) -> io::Result<File> {
+    let original = Holder::at(&holder.store, of)?;
+    let _stays = original.lock()?;
+    let busy = create(holder, &original.ground()?, original.layers_below()?.last().map(String::as_str))?;
+    let copy = if has_renamed { copy_resolved(&original) } else { original.copy_upper(true, None) };
+    fs::rename(copy?, holder.upper()).map(|()| busy)
+}
+
+/// Keeps a new holder until the worker closes the connection.
+fn hold(holder: &Holder, busy: io::Result<File>, worker: &mut Connection) -> io::Result<()> {
+    if worker.reply(busy.as_ref().map(drop).map_err(|error| io::Error::other(error.to_string()))).is_ok() {
+        // The worker sends nothing more.
+        let _ = worker.0.fill_buf();
+    }
+    drop(busy);
+    holder.remove(true)
 }
 
 struct ChunkWriter<'a>(&'a mut Connection);

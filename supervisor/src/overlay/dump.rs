@@ -3,7 +3,7 @@
 //!
 //! A dump is a series of [`Item`]s, each a line of JSON. Dumps are stored, so a change needs a new media type.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Read as _, Write};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
@@ -13,7 +13,7 @@ use rustix::fs::{SeekFrom, seek};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
-use super::tree::{self, Archive, LayerFile, OPAQUE};
+use super::tree::{self, Archive, Content, LayerFile, OPAQUE};
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -71,18 +71,18 @@ pub(super) struct Dump<W> {
 
 impl<W: Write> Archive for Dump<W> {
     fn add(&mut self, file: &LayerFile) -> io::Result<()> {
-        let LayerFile { path, on_host, about, link_to, .. } = file;
+        let LayerFile { path, about, content, .. } = file;
         let bytes = |path: &Path| path.as_os_str().as_bytes().to_vec();
         let create = |kind| Item::Create(path.file_name().unwrap_or_default().as_bytes().to_vec(), kind);
-        if let Some(first) = link_to {
+        if let Content::SameAs(first) = content {
             return self.write(&create(Kind::HardLink(bytes(first))));
         } else if about.is_dir() {
             return self.write(&create(Kind::Directory));
-        } else if about.is_file() {
+        } else if let Content::Data(data) = content {
             self.write(&create(Kind::File { size: about.len() }))?;
-            self.write_data(&File::open(on_host)?, about.len())?;
-        } else if about.is_symlink() {
-            self.write(&create(Kind::Symlink(bytes(&fs::read_link(on_host)?))))?;
+            self.write_data(data, about.len())?;
+        } else if let Content::Target(target) = content {
+            self.write(&create(Kind::Symlink(bytes(target))))?;
         } else {
             self.write(&create(Kind::Node { mode: about.mode(), device: about.rdev() }))?;
         }

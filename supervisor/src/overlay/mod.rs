@@ -6,7 +6,7 @@
 //! The `store` has the layers that steps have written. `survey` measures one, and `tree` reads it, which `pack` writes as
 //! a tar. `dump` and `restore` copy it. A worker reaches all this by `calls`, and through a [`helper`].
 //!
-//! This code blocks, and never follows a step's symbolic links. No command may be running in the container.
+//! This code blocks, and never follows a step's symbolic links, even if a sandbox changes its files meanwhile.
 
 mod calls;
 mod connection;
@@ -23,10 +23,12 @@ mod store;
 mod survey;
 mod tree;
 
-use std::fs::{self, DirEntry, FileType};
+use std::fs::{self, DirEntry, File, FileType};
 use std::io;
+use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::path::{Path, PathBuf};
 
+use rustix::fs::{Mode, OFlags, openat};
 use rustix::thread::CapabilitySet;
 
 pub use self::calls::{Held, LayerFormat, LayerStore};
@@ -52,15 +54,32 @@ pub fn check_rights() -> io::Result<()> {
     Ok(())
 }
 
+/// Finds a file below a directory, through no link and without opening it. The returned path leads to that very file for
+/// as long as the handle lives.
+fn pin(root: &File, path: &Path) -> io::Result<(File, PathBuf)> {
+    let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let handle = match mount_points::open(root, path) {
+        // `openat2` came with Linux 5.6.
+        Err(error) if error.kind() == io::ErrorKind::Unsupported => {
+            path.iter().try_fold(OwnedFd::from(root.try_clone()?), |at, name| openat(at, name, flags, Mode::empty()))?
+        }
+        opened => opened?,
+    };
+    let pinned = format!("/proc/self/fd/{}", handle.as_raw_fd());
+    Ok((handle.into(), pinned.into()))
+}
+
 /// Calls `found` for every entry below a directory, with the entry's path relative to that directory. Links are not
 /// followed.
 pub fn walk<E: From<io::Error>>(
     root: &Path,
     mut found: impl FnMut(&Path, &DirEntry, FileType) -> Result<(), E>,
 ) -> Result<(), E> {
+    let root = File::open(root)?;
     let mut directories = vec![PathBuf::new()];
     while let Some(directory) = directories.pop() {
-        for entry in fs::read_dir(root.join(&directory))? {
+        let (_handle, pinned) = pin(&root, &directory)?;
+        for entry in fs::read_dir(pinned)? {
             let entry = entry?;
             let kind = entry.file_type()?; // comes from the directory entry, without a `stat`
             let path = directory.join(entry.file_name());

@@ -1,7 +1,7 @@
 //! Writes a layer's directory as the tar of an ordinary OCI layer.
 
 use std::ffi::OsString;
-use std::fs::{self, File, Metadata};
+use std::fs::Metadata;
 use std::io::{self, Read as _, Write};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
@@ -9,7 +9,7 @@ use std::path::Path;
 
 use tar::{Builder, EntryType, Header};
 
-use super::tree::{self, Archive, LayerFile, OPAQUE};
+use super::tree::{self, Archive, Content, LayerFile, OPAQUE};
 use crate::attributes::Attributes;
 
 const ACCESS_ACL: &[u8] = b"system.posix_acl_access";
@@ -57,7 +57,7 @@ impl<W: Write> Tar<W> {
         TarEntry::new(path, EntryType::Regular).append(&mut self.builder, io::empty())
     }
 
-    fn write(&mut self, LayerFile { path, on_host, about, attributes, link_to }: &LayerFile) -> io::Result<()> {
+    fn write(&mut self, LayerFile { path, about, attributes, content }: &LayerFile) -> io::Result<()> {
         let Some(kind) = entry_type(about) else { return Ok(()) };
         let mut entry = TarEntry::new(path, kind);
         let mut attributes = attributes.clone();
@@ -67,14 +67,14 @@ impl<W: Write> Tar<W> {
             }
         }
         entry.describe(about, &attributes)?;
-        if let Some(first) = link_to {
+        if let Content::SameAs(first) = content {
             entry.header.set_entry_type(EntryType::Link);
             entry.link_to(first);
-        } else if about.is_symlink() {
-            entry.link_to(&fs::read_link(on_host)?);
-        } else if about.is_file() {
+        } else if let Content::Target(target) = content {
+            entry.link_to(target);
+        } else if let Content::Data(file) = content {
             entry.header.set_size(about.len());
-            let mut content = File::open(on_host)?.take(about.len());
+            let mut content = file.take(about.len());
             entry.append(&mut self.builder, &mut content)?;
             return if content.limit() == 0 { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) };
         }

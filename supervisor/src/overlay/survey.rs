@@ -1,4 +1,4 @@
-//! Looks through one layer's directory, which no step may change meanwhile.
+//! Looks through one layer's directory.
 
 use std::io;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};

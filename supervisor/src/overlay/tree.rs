@@ -1,16 +1,20 @@
 //! Reads a layer's directory depth first and in the order of its names, so that equal files give equal archives.
 //!
-//! The files come from an untrusted step, but no process can change them any more. Only what `lstat` has shown to be a
-//! directory or a regular file may be opened.
+//! The files come from an untrusted step, and a sandbox may even be changing them. So no path is followed through a
+//! link, and a file is opened only by the descriptor that has shown it to be a directory or a regular file.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
-use std::fs::{self, Metadata};
+use std::ffi::OsString;
+use std::fs::{self, File, Metadata};
 use std::io;
-use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
+use rustix::fs::readlinkat;
+
+use super::pin;
 use crate::attributes::Attributes;
 use crate::wire::Contents;
 
@@ -29,12 +33,19 @@ const INDIRECT: [&[u8]; 2] = [REDIRECT, b"trusted.overlay.metacopy"];
 pub(super) struct LayerFile {
     /// The path within the layer.
     pub(super) path: PathBuf,
-    pub(super) on_host: PathBuf,
     pub(super) about: Metadata,
     /// Only the attributes that [travel](travels).
     pub(super) attributes: Attributes,
-    /// The first path of the same inode, unless that is this one.
-    pub(super) link_to: Option<PathBuf>,
+    pub(super) content: Content,
+}
+
+pub(super) enum Content {
+    /// The file is a hard link to the one with this earlier path.
+    SameAs(PathBuf),
+    Data(File),
+    /// Where a symbolic link leads.
+    Target(PathBuf),
+    None,
 }
 
 impl LayerFile {
@@ -54,28 +65,29 @@ pub(super) trait Archive {
 }
 
 enum Todo {
-    /// A path within the layer, and where that is on the host.
-    Add(PathBuf, PathBuf),
+    /// A path within the layer, and whether it is read from the merged overlay.
+    Add(PathBuf, bool),
     Leave(Box<LayerFile>),
 }
 
 /// Passes everything in a layer to `archive`, except for sockets. `merged` is an overlay that has this layer on top. A
 /// renamed directory is read there, and passed on as one that hides the layers below.
 pub(super) fn read(layer: &Path, merged: Option<&Path>, archive: &mut impl Archive) -> io::Result<()> {
-    let mut tree = Tree { merged, todo: Vec::new(), linked: HashMap::new(), buffer: vec![0; ATTRIBUTE_BYTES_MAX] };
-    tree.enter(Path::new(""), layer)?;
+    let (layer, merged) = (File::open(layer)?, merged.map(File::open).transpose()?);
+    let (todo, linked, buffer) = (Vec::new(), HashMap::new(), vec![0; ATTRIBUTE_BYTES_MAX]);
+    let mut tree = Tree { layer, merged, todo, linked, buffer };
+    tree.enter(Path::new(""), false)?;
     while let Some(next) = tree.todo.pop() {
         match next {
             Todo::Leave(directory) => archive.leave(&directory)?,
-            Todo::Add(path, on_host) => {
-                let file = tree.describe(&path, on_host)?;
+            Todo::Add(path, is_merged) => {
+                let (file, is_merged) = tree.describe(&path, is_merged)?;
                 if !file.about.file_type().is_socket() {
                     archive.add(&file)?;
                 }
                 if file.about.is_dir() {
-                    let on_host = file.on_host.clone();
                     tree.todo.push(Todo::Leave(Box::new(file)));
-                    tree.enter(&path, &on_host)?;
+                    tree.enter(&path, is_merged)?;
                 }
             }
         }
@@ -83,8 +95,9 @@ pub(super) fn read(layer: &Path, merged: Option<&Path>, archive: &mut impl Archi
     Ok(())
 }
 
-struct Tree<'a> {
-    merged: Option<&'a Path>,
+struct Tree {
+    layer: File,
+    merged: Option<File>,
     /// A stack, because a step chooses the depth of the tree.
     todo: Vec<Todo>,
     /// The first path of each inode that has several.
@@ -92,30 +105,44 @@ struct Tree<'a> {
     buffer: Vec<u8>,
 }
 
-impl Tree<'_> {
-    fn enter(&mut self, directory: &Path, on_host: &Path) -> io::Result<()> {
-        let names = fs::read_dir(on_host)?.map(|entry| Ok(entry?.file_name()));
+impl Tree {
+    fn find(&self, path: &Path, is_merged: bool) -> io::Result<(File, PathBuf)> {
+        pin(self.merged.as_ref().filter(|_| is_merged).unwrap_or(&self.layer), path)
+    }
+
+    fn enter(&mut self, directory: &Path, is_merged: bool) -> io::Result<()> {
+        let (_handle, pinned) = self.find(directory, is_merged)?;
+        let names = fs::read_dir(pinned)?.map(|entry| Ok(entry?.file_name()));
         let mut names = names.collect::<io::Result<Vec<_>>>()?;
         names.sort_unstable();
-        self.todo.extend(names.into_iter().rev().map(|name| Todo::Add(directory.join(&name), on_host.join(name))));
+        self.todo.extend(names.into_iter().rev().map(|name| Todo::Add(directory.join(name), is_merged)));
         Ok(())
     }
 
-    fn describe(&mut self, path: &Path, mut on_host: PathBuf) -> io::Result<LayerFile> {
-        let about = fs::symlink_metadata(&on_host)?;
-        let mut attributes = self.attributes(&on_host)?;
-        if let Some(merged) = self.merged.filter(|_| about.is_dir() && attributes.contains_key(REDIRECT)) {
-            attributes.remove(REDIRECT);
+    /// Also returns whether what is below the file must be read from the merged overlay.
+    fn describe(&mut self, path: &Path, is_merged: bool) -> io::Result<(LayerFile, bool)> {
+        let (handle, pinned) = self.find(path, is_merged)?;
+        let about = handle.metadata()?;
+        let mut attributes = self.attributes(&pinned)?;
+        let is_renamed = self.merged.is_some() && about.is_dir() && attributes.remove(REDIRECT).is_some();
+        if is_renamed {
             attributes.insert(OPAQUE.to_vec(), b"y".to_vec());
-            on_host = merged.join(path);
         }
         let name = path.file_name().unwrap_or_default();
         if Contents::is_reserved(name.as_bytes()) || INDIRECT.iter().any(|name| attributes.contains_key(*name)) {
             return Err(io::Error::other(format!("/{} cannot be copied out of its layer", path.display())));
         }
         attributes.retain(|name, _| travels(name));
-        let link_to = self.earlier_link(path, &about);
-        Ok(LayerFile { path: path.to_owned(), on_host, about, attributes, link_to })
+        let content = if let Some(first) = self.earlier_link(path, &about) {
+            Content::SameAs(first)
+        } else if about.is_file() {
+            Content::Data(File::open(pinned)?)
+        } else if about.is_symlink() {
+            Content::Target(OsString::from_vec(readlinkat(handle, "", Vec::new())?.into_bytes()).into())
+        } else {
+            Content::None
+        };
+        Ok((LayerFile { path: path.to_owned(), about, attributes, content }, is_merged || is_renamed))
     }
 
     fn earlier_link(&mut self, path: &Path, about: &Metadata) -> Option<PathBuf> {
@@ -132,11 +159,11 @@ impl Tree<'_> {
     }
 
     fn attributes(&mut self, path: &Path) -> io::Result<Attributes> {
-        let length = rustix::fs::llistxattr(path, &mut self.buffer[..])?;
+        let length = rustix::fs::listxattr(path, &mut self.buffer[..])?;
         let names = self.buffer[..length].to_vec();
         let mut attributes = Attributes::new();
         for name in names.split(|byte| *byte == 0).filter(|name| !name.is_empty()) {
-            let length = rustix::fs::lgetxattr(path, name, &mut self.buffer[..])?;
+            let length = rustix::fs::getxattr(path, name, &mut self.buffer[..])?;
             attributes.insert(name.to_vec(), self.buffer[..length].to_vec());
         }
         Ok(attributes)
@@ -148,4 +175,45 @@ impl Tree<'_> {
 pub(super) fn travels(name: &[u8]) -> bool {
     let of_steps: [&[u8]; 3] = [b"user.", b"system.posix_acl_", b"security.capability"];
     name == OPAQUE || of_steps.iter().any(|start| name.starts_with(start)) && !name.starts_with(b"user.overlay.")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Replaces the directory `d` by a link to `outside`, as soon as it gets the file `after`.
+    struct Swapping<'a> {
+        top: &'a Path,
+        after: &'a str,
+    }
+
+    impl Archive for Swapping<'_> {
+        fn add(&mut self, file: &LayerFile) -> io::Result<()> {
+            assert!(file.about.is_dir() || file.about.len() == 0, "a file from outside");
+            if file.path == Path::new(self.after) {
+                fs::rename(self.top.join("layer/d"), self.top.join("moved"))?;
+                std::os::unix::fs::symlink(self.top.join("outside"), self.top.join("layer/d"))?;
+            }
+            Ok(())
+        }
+
+        fn leave(&mut self, _: &LayerFile) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn a_directory_that_becomes_a_link_meanwhile_is_not_followed() {
+        for after in ["d", "d/a"] {
+            let top = tempfile::tempdir().unwrap();
+            for (directory, text) in [("layer/d", ""), ("outside", "secret")] {
+                fs::create_dir_all(top.path().join(directory)).unwrap();
+                for name in ["a", "b"] {
+                    fs::write(top.path().join(directory).join(name), text).unwrap();
+                }
+            }
+            assert!(read(&top.path().join("layer"), None, &mut Swapping { top: top.path(), after }).is_err());
+            assert!(top.path().join("moved").exists());
+        }
+    }
 }

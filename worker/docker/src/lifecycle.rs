@@ -100,8 +100,8 @@ async fn create_container(
 fn may_get_root(parts: &Parts, spec: &ContainerSpec, image: &ImageInspect) -> Result<(), ContainerUse> {
     parts.supervisors.may_give_roots()?;
     let provided = &spec.command.provided;
-    // A GPU's driver is put into the Engine's root, and a sandbox is committed while it runs.
-    if !provided.devices.is_empty() || provided.sandbox || provided.member.is_some() {
+    // A GPU's driver is put into the Engine's root, and a compose file can make that root read-only.
+    if !provided.devices.is_empty() || provided.member.is_some() {
         return Err(ContainerUse::Unshared);
     }
     // Layers on these images could not be copied into an ordinary one.

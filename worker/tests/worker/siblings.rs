@@ -123,12 +123,12 @@ async fn rows_from_an_image_share_a_container_also_if_they_fail() {
 }
 
 #[tokio::test]
-async fn the_only_child_of_a_step_from_an_earlier_run_starts_no_helper_and_later_siblings_do() {
+async fn the_children_of_a_cached_ordinary_image_take_turns_in_one_container() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
     let handover = Handover::Cached { id: SnapshotId(format!("longshore/cache:{}", "0a".repeat(20))) };
     let parent = fleet.run_job(&Job { handover, may_exchange: false, ..fleet.job("parent", "echo parent > /f") }).await;
-    for (name, is_reused) in [("only", false), ("second", false), ("third", true)] {
+    for (name, is_reused) in [("first", false), ("second", true)] {
         assert_eq!(child_reuses(&mut fleet, name, ADDS, &parent).await, is_reused, "{name}");
     }
     worker.stop().await;

@@ -90,7 +90,9 @@ impl Core {
     /// Whether a step's snapshot may have layers of its worker's own. People and the parents of rows need an ordinary
     /// image, and so does a worker that cannot use the layers of another worker of its Engine.
     fn may_exchange(&self, run: &Run, index: usize) -> bool {
-        if run.planned(index).snapshot == SnapshotRule::Always || !run.caches_files(index) {
+        let planned = run.planned(index);
+        let may_have_snapshot = run.caches_files(index) || planned.spec.features.sandbox.is_some();
+        if planned.snapshot == SnapshotRule::Always || !may_have_snapshot {
             return false;
         }
         // Only a worker with the store makes layers that a row cannot tell from committed ones.

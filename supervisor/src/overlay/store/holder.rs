@@ -150,7 +150,9 @@ impl Holder {
                 Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
                 _ => written,
             }
-        })?;
+        })
+        // The copy may have filled the disk.
+        .inspect_err(|_| drop(self.delete("copy")))?;
         Ok(copy)
     }
 
@@ -238,7 +240,7 @@ impl Holder {
         if_there(fs::remove_file(self.path(link))).map(|_| stack)
     }
 
-    fn ground(&self) -> io::Result<Ground> {
+    pub(in crate::overlay) fn ground(&self) -> io::Result<Ground> {
         read(&self.path("ground"))?.ok_or_else(|| io::Error::other("the files have been removed or damaged"))
     }
 

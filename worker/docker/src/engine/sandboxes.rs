@@ -3,12 +3,12 @@
 use std::net::Ipv4Addr;
 
 use bollard::models::{HealthConfig, ImageInspect};
-use longshore_engine::{Calls, Committed, ContainerName, EngineError, Sandboxes, SnapshotForm};
+use longshore_engine::{Calls, Committed, ContainerName, EngineError, Sandboxes};
 use longshore_protocol::SnapshotId;
 use longshore_supervisor::calls::{Health, Program};
 use tokio::io::AsyncRead;
 
-use crate::{DockerEngine, volumes};
+use crate::{DockerEngine, stacks, volumes};
 
 impl Sandboxes for DockerEngine {
     async fn calls(&self, container: &ContainerName) -> Result<Calls, EngineError> {
@@ -59,8 +59,7 @@ impl Sandboxes for DockerEngine {
     }
 
     async fn commit_held(&self, container: &ContainerName, snapshot: &SnapshotId) -> Result<Committed, EngineError> {
-        let inspected = self.parts.api.inspect(container.as_str()).await?;
-        self.parts.snapshots.commit_files(container, inspected, snapshot, SnapshotForm::Fastest).await
+        Box::pin(stacks::fork(&self.parts, container, snapshot)).await
     }
 }
 

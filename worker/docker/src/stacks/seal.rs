@@ -89,19 +89,35 @@ async fn stack(
 ) -> Result<Committed, EngineError> {
     let how = if form == SnapshotForm::Copies { Freeze::Copy } else { Freeze::Take };
     let (stack, committed) = Box::pin(keep_layer(parts, container, &holder, how)).await?;
+    let way = Box::pin(publish(parts, &stack, has_tagged_base, snapshot, form, scratch)).await?;
+    if way == SnapshotWay::OwnLayer && stack.layers.len() == 1 {
+        // The container's holder now keeps that tag.
+        parts.supervisors.change_rooted(container.as_str(), |rooted| rooted.has_tagged_base = true);
+    }
+    Ok(Committed { way, ..committed })
+}
+
+/// Gives a new stack, or else an ordinary copy of it, the snapshot's name.
+pub(super) async fn publish(
+    parts: &Parts,
+    stack: &Stack,
+    has_tagged_base: bool,
+    snapshot: &SnapshotId,
+    form: SnapshotForm,
+    scratch: &Path,
+) -> Result<SnapshotWay, EngineError> {
     let is_too_deep = stack.base.layers + stack.layers.len() > LAYERS_MAX;
-    if !snapshots::has_form(&stack, form) || is_too_deep {
-        Box::pin(ordinary::copy(parts, &stack, snapshot, scratch)).await?;
+    if !snapshots::has_form(stack, form) || is_too_deep {
+        Box::pin(ordinary::copy(parts, stack, snapshot, scratch)).await?;
         if is_too_deep {
             Box::pin(parts.snapshots.flatten_image(snapshot.as_str(), snapshot)).await?;
         }
-        return Ok(Committed { way: SnapshotWay::Ordinary, ..committed });
+        return Ok(SnapshotWay::Ordinary);
     }
     if stack.layers.len() == 1 && !has_tagged_base {
         parts.snapshots.hold_base(&stack.base.id).await?;
-        parts.supervisors.change_rooted(container.as_str(), |rooted| rooted.has_tagged_base = true);
     }
-    parts.snapshots.name_stack(&stack, snapshot).await.map(|()| committed)
+    parts.snapshots.name_stack(stack, snapshot).await.map(|()| SnapshotWay::OwnLayer)
 }
 
 /// Adds what a container has written to the store.
@@ -134,7 +150,7 @@ async fn keep_layer(
         let resolved = id();
         Box::pin(supervisors.in_mounter(|store| store.resolve(resolved))).await?;
     }
-    let (frozen, layer) = (id(), Digest::of(Uuid::new_v4().as_bytes()).hex().to_owned());
+    let (frozen, layer) = (id(), new_layer_id());
     let stack = supervisors.in_store(move |store| store.freeze(frozen, layer, BOOT_ID.clone(), how)).await?;
     let sync = async {
         if may_stay {
@@ -149,6 +165,10 @@ async fn keep_layer(
     let survey = synced.and(survey)?;
     supervisors.in_store(|store| store.keep(kept)).await?;
     Ok((stack, Committed { bytes: Some(survey.stored_bytes), note, way: SnapshotWay::OwnLayer }))
+}
+
+pub(super) fn new_layer_id() -> String {
+    Digest::of(Uuid::new_v4().as_bytes()).hex().to_owned()
 }
 
 /// Cleans a container that may have stopped. Returns whether its supervisor is its only process.

@@ -93,10 +93,10 @@ impl Supervisors {
     }
 
     /// Like [`in_store`](Self::in_store), for a call that only the mounter can answer.
-    pub(crate) async fn in_mounter(
+    pub(crate) async fn in_mounter<T: Send + 'static>(
         &self,
-        call: impl FnOnce(LayerStore) -> io::Result<()> + Send + 'static,
-    ) -> Result<(), EngineError> {
+        call: impl FnOnce(LayerStore) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, EngineError> {
         let store = self.claim_mounter(helper::claim_store).await?;
         blocking(move || call(store)).await.map_err(|error| failed(&error))
     }

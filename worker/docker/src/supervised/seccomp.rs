@@ -15,7 +15,7 @@ const PROCESS: &str = "arch_prctl brk capget capset clock_gettime clock_nanoslee
 const SOCKET: &str = "connect recvfrom sendto shutdown socket";
 
 const FILES: &str = "access chdir chmod copy_file_range faccessat faccessat2 fchdir fchmod fchmodat fchown fchownat \
-    flock fstat fstatfs fsync ftruncate getcwd getdents64 lchown lgetxattr link linkat llistxattr lseek lsetxattr lstat mkdir \
+    flock fstat fstatfs fsync ftruncate getcwd getdents64 getxattr lchown lgetxattr link linkat listxattr lseek lsetxattr lstat mkdir \
     mkdirat mknodat newfstatat open openat openat2 pread64 pwrite64 read readlink readlinkat rename renameat \
     renameat2 rmdir sendfile splice stat statfs statx symlink symlinkat syncfs unlink unlinkat utimensat write writev";
 

@@ -105,7 +105,10 @@ async fn on_docker_a_command_is_confined_and_sees_its_files_as_in_a_new_containe
     let of_new = bench.run(&spec()).await;
     assert_eq!(of_new.code(), 0, "{of_new:?}");
     assert!(of_new.text().contains("/proc/sys ro"), "{of_new:?}");
-    let container = bench.resettable(spec()).await;
+    // Only rows cannot rename `/a`, as under plain Docker.
+    let mut of_rows = spec();
+    of_rows.command.provided.row = Some("{}".to_owned());
+    let container = bench.resettable(of_rows).await;
     for _ in 0..3 {
         assert_eq!(bench.run_in(&container, CONFINEMENT).await.text(), of_new.text());
         assert_eq!(bench.engine.reset(&container).await.unwrap(), Reset::Ready);

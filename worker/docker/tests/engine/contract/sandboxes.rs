@@ -7,9 +7,9 @@ use tokio::io::{AsyncRead, AsyncWriteExt as _};
 
 use crate::contract::bench::{Bench, read};
 
-async fn started<E: Engine>(bench: &Bench<E>) -> (ContainerName, Calls, Running) {
+async fn started<E: Engine>(bench: &Bench<E>, wants_root: bool) -> (ContainerName, Calls, Running) {
     let mut spec = bench.spec("true");
-    spec.command.provided.sandbox = true;
+    (spec.command.provided.sandbox, spec.wants_root) = (true, wants_root);
     bench.create(&spec).await;
     let calls = bench.engine.calls(&spec.name).await.unwrap();
     let running = bench.start(&spec).await;
@@ -44,7 +44,7 @@ fn start(key: u64, script: &str) -> Call {
 }
 
 pub async fn p34_a_start_runs_once_and_its_output_is_kept_until_the_sandbox_ends<E: Engine>(bench: Bench<E>) {
-    let (_, mut calls, running) = started(&bench).await;
+    let (_, mut calls, running) = started(&bench, true).await;
     for _ in 0..2 {
         assert_eq!(follow(&mut calls, &start(1, "echo ran >> /f; cat /f; exit 3")).await, ("ran\n".to_owned(), 3));
     }
@@ -58,14 +58,16 @@ pub async fn p34_a_start_runs_once_and_its_output_is_kept_until_the_sandbox_ends
 }
 
 pub async fn p34_a_sandbox_goes_on_after_its_commit<E: Engine>(bench: Bench<E>) {
-    let (name, mut calls, _running) = started(&bench).await;
-    let snapshot = bench.snapshot();
-    follow(&mut calls, &start(1, "echo one > /f")).await;
-    let held = ask(&mut calls, &Call::Hold).await;
-    bench.engine.commit_held(&name, &snapshot).await.unwrap();
-    drop(held);
+    for wants_root in [false, true] {
+        let (name, mut calls, _running) = started(&bench, wants_root).await;
+        let snapshot = bench.snapshot();
+        follow(&mut calls, &start(1, "echo one > /f")).await;
+        let held = ask(&mut calls, &Call::Hold).await;
+        bench.engine.commit_held(&name, &snapshot).await.unwrap();
+        drop(held);
 
-    assert_eq!(follow(&mut calls, &start(2, "echo two >> /f; cat /f")).await.0, "one\ntwo\n");
-    assert_eq!(bench.run(&bench.spec_on(snapshot.as_str(), "cat /f")).await.text(), "one\n");
+        assert_eq!(follow(&mut calls, &start(2, "echo two >> /f; cat /f")).await.0, "one\ntwo\n");
+        assert_eq!(bench.run(&bench.spec_on(snapshot.as_str(), "cat /f")).await.text(), "one\n");
+    }
     bench.clean().await;
 }

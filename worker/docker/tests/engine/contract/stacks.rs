@@ -83,20 +83,21 @@ async fn the_mounter_keeps_layers() {
 
 /// Prints the files, and whether two pairs of names still have one inode each.
 const LOOK_AT_RENAMED: &str = "stat -c '%n %F %a %u %h %y' $(find /new /c /second | sort); md5sum /c/file
-    [ ! -e /a ]; [ ! -e /b ]; [ /new/fresh -ef /second ]; [ /c/one -ef /c/two ]; [ -x /new/sbin/x ]";
+    [ ! -e /a ]; [ ! -e /b ]; [ /new/fresh -ef /second ]; [ /c/one -ef /c/two ]; [ -k /new/tmp ]";
 
 /// The step's own view is the oracle. A file's inode shows that `mv` has not fallen back to copying.
 async fn renamed_directories_reach_children_and_images(bench: Bench, is_stopped: bool) {
     let (first, _) =
-        sealed(&bench, IMAGE, &format!("{WRITE}; touch /a/one; ln /a/one /a/two"), SnapshotWay::OwnLayer).await;
-    let more = "mkdir -p /a/old/deep /sbin; touch /a/old/deep/f /a/lost; install /a/lost /sbin/x";
+        sealed(&bench, IMAGE, &format!("{WRITE}; rm /link; touch /a/one; ln /a/one /a/two"), SnapshotWay::OwnLayer)
+            .await;
+    let more = "mkdir /a/old/deep; touch /a/old/deep/f /a/lost /tmp/x";
     let (parent, _) = sealed(&bench, first.as_str(), more, SnapshotWay::OwnLayer).await;
     let rename = "before=$(stat -c %i /a/file); mkdir /new; mv /a /c; [ $(stat -c %i /c/file) = $before ]
-        mv /c/old /c/older; mv /b /c/older/deep; mv /sbin /new; rm /c/lost; touch /new/fresh; mv /c/older /new
+        mv /c/old /c/older; mv /b /c/older/deep; mv /tmp /new; rm /c/lost; touch /new/fresh; mv /c/older /new
         touch /new/older/deep/b/fresh; ln -f /new/older/deep/b/fresh /new/fresh; ln /new/fresh /second";
     let spec = rooted(bench.spec_on(parent.as_str(), &format!("{rename}; {LOOK_AT_RENAMED}")));
     let left = bench.run(&spec).await;
-    assert_eq!(left.code(), 0, "{left:?}");
+    assert_eq!(left.code(), 0, "{}", left.text());
     if is_stopped {
         bench.engine.retire(&spec.name).await.unwrap();
     }
