@@ -9,7 +9,7 @@ import shutil
 import pytest
 
 from tests.harness import BUSYBOX, SEED, Longshore, image_with_make, shell
-from tests.harness.engines import snapshots
+from tests.harness.engines import remove_snapshot, snapshots
 
 from .clones import started
 from .fleet import Fleet, pipeline
@@ -159,8 +159,7 @@ def test_siblings_and_rows_share_one_update(project):
 def test_a_lost_snapshot_is_made_again_with_the_new_sources(project):
     project.run()
     [name] = project.snapshots()
-    # An image with an exchanged layer has a suffix.
-    shell(f"docker rmi $(docker images --format '{{{{.Repository}}}}:{{{{.Tag}}}}' '{name}*')", project.folder)
+    remove_snapshot(name)
     for text in ("a2", "a1"):
         project.write({"a.c": text + "\n"})
         hits = project.run()

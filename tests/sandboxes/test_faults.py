@@ -59,20 +59,20 @@ def test_a_client_does_not_notice(new_fleet, fault):
 
 
 def test_forks_have_the_directories_that_were_renamed_before_the_worker_was_killed(new_fleet):
-    look = "find /srv/*/ ! -type d -printf '%p %m %u %n %s %b %T@\\n' | sort; ls /usr/share"
+    look = "stat -c '%n %a %U %h %s %b %y' $(find /srv ! -type d | sort); ls -A /srv/2/* /root"
     fleet = new_fleet().start_worker()
     boxes = [Sandbox.create()]
-    out(boxes[0], "mkdir /srv/0; cd /srv/0; seq 9 >one; ln one two; truncate -s 1T holes", user="root")
-    for n, moved in enumerate(["doc", "misc"]):
+    out(boxes[0], "mkdir -p /srv/0; cd /srv/0; seq 9 >one; ln one two; truncate -s 1024G holes", user="root")
+    for n, moved in enumerate(["/root", "/tmp"]):
         [answer] = api("POST", f"/sandboxes/{boxes[-1].sandbox_id}/fork").json()
         boxes.append(Sandbox.connect(answer["sandbox"]["sandboxID"]))
-        renames = f"os.rename('/srv/{n}', '/srv/{n + 1}'); os.rename('/usr/share/{moved}', '/srv/{n + 1}/{moved}')"
-        out(boxes[-1], f'mkdir -p /usr/share/{moved}; python -c "import os; {renames}"', user="root")
+        renames = f"os.rename('/srv/{n}', '/srv/{n + 1}'); os.rename('{moved}', '/srv/{n + 1}/d{n}')"
+        out(boxes[-1], f'python -c "import os; {renames}"; mkdir {moved}', user="root")
     restart_worker(signal.SIGKILL)(fleet)
 
     [answer] = api("POST", f"/sandboxes/{boxes[-1].sandbox_id}/fork").json()
     boxes.append(Sandbox.connect(answer["sandbox"]["sandboxID"]))
-    assert "/srv/2/two 644 root 2" in out(boxes[-1], look) == out(boxes[-2], look)
+    assert "/srv/2/two 644 root 2" in out(boxes[-1], look, user="root") == out(boxes[-2], look, user="root")
     assert all(box.kill() for box in boxes)
 
 

@@ -16,7 +16,8 @@ from e2b import (
     TimeoutException,
 )
 
-from tests.harness import ADMIN, TIMEOUT_S, docker, until
+from tests.harness import ADMIN, TIMEOUT_S, until
+from tests.harness.engines import remove_snapshot, snapshots
 
 from .fleet import BASE, api, build, containers, out, second_engine
 
@@ -176,15 +177,14 @@ def test_a_worker_is_drained_only_without_its_sandboxes(new_fleet):
 
 def test_an_evicted_template_is_built_again_without_a_failed_call(new_fleet):
     fleet = new_fleet().start_worker()
-    before = set(docker("images", "--format", "{{.Repository}}:{{.Tag}}").split())
+    before = snapshots()
     folder = fleet.write("context", {"file": "copied"})
     template = Template(file_context_path=folder).from_image(BASE).copy("file", "/file")
     name = build(template.run_cmd("cat /proc/sys/kernel/random/uuid >/made"))
     with Sandbox.create(name) as box:
         made = box.files.read("/made")
     until("the container is gone", lambda: not containers(fleet.last_container()))
-    docker(
-        "rmi", "--force", *set(docker("images", "--format", "{{.Repository}}:{{.Tag}}", "longshore/*").split()) - before
-    )
+    for snapshot in snapshots() - before:
+        remove_snapshot(snapshot)
     with Sandbox.create(name) as box:
         assert box.files.read("/file") == "copied" and box.files.read("/made") != made

@@ -11,6 +11,7 @@ import requests
 from e2b import RateLimitException, Sandbox, Template
 
 from tests.harness import ADMIN, BUSYBOX, TIMEOUT_S, docker
+from tests.harness.engines import snapshots
 
 from .fleet import BASE, build, out, second_engine
 
@@ -54,10 +55,10 @@ def test_a_template_that_adds_nothing_has_no_snapshot_and_keeps_its_content(new_
     fleet = new_fleet().start_worker()
     image = f"127.0.0.1:{fleet.registry()}/task"
     version = publish(fleet, image, script="userdel user && rm -r /home/user /usr/local/lib")
-    before = set(docker("images", "--quiet", "longshore/*").split())
+    before = snapshots()
     plain = build(Template().from_image(image))
     with_variables = build(Template().from_dockerfile(f"FROM {image}\nENV A=1\nENV B=$A$A"))
-    assert set(docker("images", "--quiet", "longshore/*").split()) <= before
+    assert snapshots() <= before
 
     publish(fleet, image)
     docker("pull", image)

@@ -9,6 +9,7 @@ import pexpect
 import pytest
 
 from tests.harness import BINARY, TIMEOUT_S, docker, until
+from tests.harness.engines import snapshots
 
 from .user import User, pipeline
 
@@ -52,7 +53,7 @@ def started(longshore, run, step, script):
 def on_engine():
     """The containers of attempts and of sessions, and all snapshots."""
     names = docker("ps", "--all", "--format", "{{.Names}}").split()
-    names += docker("images", "--format", "{{.Repository}}:{{.Tag}}").split()
+    names += docker("images", "--format", "{{.Repository}}:{{.Tag}}").split() + list(snapshots())
     return {name for name in names if re.match(r"longshore(/|-removed:|\.[^.]+\.[0-9a-f]{32}\.)", name)}
 
 
