@@ -7,7 +7,7 @@
 ARG BASE=debian:trixie-slim
 
 # --build-context replaces this stage by its name.
-FROM rust:1.95-slim-trixie AS binary
+FROM rust:1.100-slim-trixie AS binary
 WORKDIR /src
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \

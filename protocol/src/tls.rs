@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
@@ -29,7 +29,7 @@ pub fn authorities(pem: &[u8]) -> io::Result<RootCertStore> {
     }
     let mut roots = RootCertStore::empty();
     if roots.add_parsable_certificates(found.certs).0 == 0 {
-        let reason = found.errors.first().map(|error| format!(": {error}")).unwrap_or_default();
+        let reason = found.errors.first().map_or_default(|error| format!(": {error}"));
         return Err(io::Error::other(format!("found no CA certificates on this system{reason}")));
     }
     Ok(roots)
@@ -51,8 +51,14 @@ pub fn system_certificates() -> Vec<Vec<u8>> {
     rustls_native_certs::load_native_certs().certs.iter().map(|certificate| certificate.to_vec()).collect()
 }
 
+/// The cryptography of all TLS connections.
+#[expect(deprecated, reason = "ring has no post-quantum key exchange; docs/internals/decisions/dependencies.md")]
+pub fn provider() -> Arc<CryptoProvider> {
+    Arc::new(ring::default_provider())
+}
+
 pub(crate) fn trusting(roots: RootCertStore) -> ClientConfig {
-    let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let config = ClientConfig::builder_with_provider(provider());
     let config = config.with_safe_default_protocol_versions().expect("ring has the default versions");
     config.with_root_certificates(roots).with_no_client_auth()
 }

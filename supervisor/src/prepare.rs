@@ -103,7 +103,7 @@ fn candidates(program: &str, path: &str) -> Vec<String> {
 
 /// Why a command did not start, for the step's author.
 pub(crate) fn explain(start: &StartCommand, error: &SpawnError) -> CannotStart {
-    let program = start.argv.first().map(String::as_str).unwrap_or_default();
+    let program = start.argv.first().map_or_default(String::as_str);
     let (exit, fault, reason) = match error {
         SpawnError::Fork(error) => (None, Fault::Container, format!("no process could be made: {error}")),
         SpawnError::Setup(error) => (None, Fault::Container, format!("the process could not be set up: {error}")),

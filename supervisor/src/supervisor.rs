@@ -110,8 +110,8 @@ impl Supervisor {
         }
         let ready = self.wait();
         self.reap();
-        for which in 0..STREAMS.len() {
-            if let (true, Some(command)) = (ready.streams[which], &mut self.command) {
+        for (which, is_ready) in ready.streams.iter().enumerate() {
+            if let (true, Some(command)) = (is_ready, &mut self.command) {
                 command.read(which, &mut self.scratch);
             }
         }

@@ -155,7 +155,7 @@ fn markdown(lines: &[Line<'_>]) -> String {
             Some(first) => format!("as in row {}", first.number),
             None => format!("{} {unit}", figure(entry.value)),
         };
-        let rival = rival.map(|rival| format!(" ({rival})")).unwrap_or_default();
+        let rival = rival.map_or_default(|rival| format!(" ({rival})"));
         let _ = writeln!(
             text,
             "| {number} | {title} | {value} | {} {unit}{rival} | {} | {goal} | {} |",

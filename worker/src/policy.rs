@@ -177,7 +177,7 @@ pub(crate) fn limit(kind: Kind, config: &Config, needs_disk: bool, is_stopping: 
     let (count, time) = match kind {
         // Containers that are kept (parked) for child steps do not expire while the worker is stopping. A stopping
         // worker commits its parked containers just before it exits, as far as time allows.
-        Kind::Parked => (config.parked_max(), Some(config.parked_for).filter(|_| !is_stopping)),
+        Kind::Parked => (config.parked_max(), (!is_stopping).then_some(config.parked_for)),
         // Keep at most one container per slot for reuse by sibling steps, because no more siblings start at once than
         // there are slots.
         Kind::Spare => {

@@ -56,7 +56,7 @@ fn operation(route: &Route, topic: &str, schemas: &mut SchemaGenerator) -> Value
     for (status, description, body) in &route.answers {
         let response = &mut responses[status.to_string()];
         response["description"] = json!(description);
-        for (media_type, schema) in body.map(|body| content(body, schemas)).unwrap_or_default() {
+        for (media_type, schema) in body.map_or_default(|body| content(body, schemas)) {
             response["content"][media_type] = schema;
         }
     }

@@ -55,7 +55,7 @@ impl KnownParameters {
 /// Middleware that attaches [`Warnings`] to a request, and adds them to the response as headers.
 pub(crate) async fn collect(State(known): State<Arc<KnownParameters>>, mut request: Request, next: Next) -> Response {
     let warnings = Warnings::default();
-    let pairs = Query::<Vec<(String, String)>>::try_from_uri(request.uri()).map(|query| query.0).unwrap_or_default();
+    let pairs = Query::<Vec<(String, String)>>::try_from_uri(request.uri()).map_or_default(|query| query.0);
     for (name, _) in pairs.iter().filter(|(name, _)| !known.names().contains(name)) {
         let name = cut(name, NAME_BYTES_MAX);
         let known = known.names().join(", ");

@@ -84,7 +84,7 @@ impl Retries {
         if tried.is_ok() {
             self.backoff.reset();
         }
-        let message = tried.err().map(|problem| problem.to_string()).unwrap_or_default();
+        let message = tried.err().map_or_default(|problem| problem.to_string());
         if self.noted.as_ref() == Some(&message) {
             return;
         }

@@ -125,7 +125,7 @@ impl<'a> Reporter<'a> {
         let mut text = String::new();
         let run = status.run.filter(|_| self.upstream.shows_summaries() && status.state != CommitState::Running);
         let Some(run) = run else { return text };
-        let steps = self.service.store.run(run).await.ok().flatten().map(|state| state.view.steps).unwrap_or_default();
+        let steps = self.service.store.run(run).await.ok().flatten().map_or_default(|state| state.view.steps);
         let steps = steps.iter().filter(|step| status.step.as_ref().is_none_or(|only| *only == step.step));
         for step in steps.clone().filter(|step| step.fails_its_run()).take(FAILURES_MAX) {
             let lines = self

@@ -158,7 +158,7 @@ impl Client {
         only: Vec<NotPassed>,
     ) -> Result<RunSummary, ClientError> {
         let body = serde_json::to_vec(&RetryRequest { only }).expect("words have no failing serializers");
-        let below = steps.map(path_segment).transpose()?.map(|steps| format!("/steps/{steps}")).unwrap_or_default();
+        let below = steps.map(path_segment).transpose()?.map_or_default(|steps| format!("/steps/{steps}"));
         let request = Request::new(Method::POST, format!("/v1/runs/{run}{below}/retry")).payload(Payload::Json(body));
         read(self.send(request).await?).await
     }

@@ -102,7 +102,7 @@ impl Client {
     pub async fn sandboxes(&self) -> Result<Vec<Sandbox>, ClientError> {
         let mut all: Vec<Sandbox> = Vec::new();
         loop {
-            let after = all.last().map(|last| format!("&nextToken={}", last.id)).unwrap_or_default();
+            let after = all.last().map_or_default(|last| format!("&nextToken={}", last.id));
             let page = self.get::<Vec<Sandbox>>(format!("{E2B_API_PATH}/v2/sandboxes?limit={PAGE}{after}")).await;
             let page = page.map_err(|error| error.or_too_old("sandboxes"))?;
             let is_last = page.len() < PAGE;

@@ -312,7 +312,7 @@ pub async fn read_pages<C: Collection>(
 ) -> Result<Vec<C::Value>, StoreError> {
     let mut all: Vec<C::Value> = Vec::new();
     loop {
-        let after = all.last().map(&rest_of_id).unwrap_or_default();
+        let after = all.last().map_or_default(&rest_of_id);
         let page = store.page::<C>(prefix, &after, PAGE).await?;
         let is_last = page.len() < PAGE as usize;
         all.extend(page);

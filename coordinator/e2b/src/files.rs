@@ -56,7 +56,7 @@ pub(crate) async fn signed(
     let path = path.unwrap_or_default();
     let user = username.unwrap_or_default();
     let operation = if method == Method::GET { "read" } else { "write" };
-    let until = signature_expiration.map(|until| format!(":{until}")).unwrap_or_default();
+    let until = signature_expiration.map_or_default(|until| format!(":{until}"));
     // Hash the path and the user once, and reuse the hasher's state for each candidate sandbox. An unauthenticated
     // client could send very long values.
     let common = Sha256::new_with_prefix(format!("{path}:{operation}:{user}:"));

@@ -197,7 +197,7 @@ async fn action(sandboxes: &Sandboxes, tenant: &str, step: Step) -> Result<Actio
             Action::Copy { files, from: argument(0)?, to: argument(1)?, owner: optional(2), mode: optional(3) }
         }
         "ENV" | "ARG" => {
-            Action::Env(step.args.chunks_exact(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect())
+            Action::Env(step.args.as_chunks().0.iter().map(|[name, value]| (name.clone(), value.clone())).collect())
         }
         "WORKDIR" => Action::Workdir(argument(0)?),
         "USER" => Action::User(argument(0)?),

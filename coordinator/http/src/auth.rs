@@ -62,7 +62,7 @@ pub async fn identify(service: &Service, request: &Parts) -> Result<Caller, ApiE
     } else {
         return identify_visitor(service, None, request).await;
     };
-    let asked = Query::<Tenant>::try_from_uri(&request.uri).map(|query| query.0).unwrap_or_default();
+    let asked = Query::<Tenant>::try_from_uri(&request.uri).map_or_default(|query| query.0);
     Ok(Caller::new(holder, known_by, asked.tenant)?)
 }
 

@@ -24,7 +24,7 @@ pub struct WorkflowJob {
 /// The jobs of a workflow that is called with `arguments`. An unreadable file has none.
 pub fn workflow_jobs(text: &str, arguments: &[String]) -> Vec<WorkflowJob> {
     let Some(root) = tree::parse(without_mark(text), &mut Diagnostics::default()) else { return Vec::new() };
-    let jobs = root.get("jobs").map(Node::entries).unwrap_or_default().iter().map(|job| {
+    let jobs = root.get("jobs").map_or_default(Node::entries).iter().map(|job| {
         let possible_values = |key| {
             let mut values = scalars(job.node.get(key));
             if values.iter().any(|value| value.contains("${{")) {

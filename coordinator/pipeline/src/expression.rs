@@ -220,8 +220,7 @@ pub(super) fn with_dashed_names(code: &str, has: impl Fn(&str, &str) -> bool) ->
             let mut names = [whole].into_iter().chain(whole.rmatch_indices('-').map(|(at, _)| &whole[..at]));
             let name = names.find(|name| has(group, name)).unwrap_or(whole);
             // Also handle `matrix.KEY.FIELD`, because a matrix value can be an object whose field names contain dashes.
-            let field =
-                tail[name.len()..].strip_prefix('.').filter(|_| group == "matrix").map(name_at).unwrap_or_default();
+            let field = tail[name.len()..].strip_prefix('.').filter(|_| group == "matrix").map_or_default(name_at);
             if name.contains('-') || field.contains('-') {
                 written.push_str(group);
                 rest = &rest[group.len()..];

@@ -48,7 +48,7 @@ fn read(text: &str, diagnostics: &mut Diagnostics) -> Option<Policy> {
     }
     let root = tree::parse(text, diagnostics)?;
     let value = shape::check(&root, &schema(), "the policy", diagnostics)?;
-    let mut of_runners = root.get("runners").map(crate::runner_policy::checks).unwrap_or_default();
+    let mut of_runners = root.get("runners").map_or_default(crate::runner_policy::checks);
     // A value of the wrong kind already has its error.
     of_runners.retain(|(_, node)| !diagnostics.has_error_at(node.head().start));
     let mut check = |checked: Result<(), String>, span| {
@@ -58,7 +58,7 @@ fn read(text: &str, diagnostics: &mut Diagnostics) -> Option<Policy> {
         if pool.key != OTHER_POOLS {
             check(pool.key.parse::<PoolName>().map(drop).map_err(|error| error.to_string()), pool.key_span.clone());
         }
-        for pattern in pool.node.get("images").map(Node::items).unwrap_or_default() {
+        for pattern in pool.node.get("images").map_or_default(Node::items) {
             check(PoolRules::check_pattern(pattern.text()), pattern.span.clone());
         }
     }

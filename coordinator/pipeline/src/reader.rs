@@ -29,7 +29,7 @@ pub(crate) trait Reader {
 
     /// Returns the entries of the list under `key`. Reports an error if there are too many.
     fn list<'n>(&mut self, key: &str, place: Option<&'n Node>) -> Option<&'n [Node]> {
-        let items = place.map(Node::items).unwrap_or_default();
+        let items = place.map_or_default(Node::items);
         self.check(limits::count(key, items.len()), place).map(|()| items)
     }
 
@@ -64,7 +64,7 @@ pub(crate) trait Reader {
     }
 
     fn words(&mut self, words: &[Scalar], place: Option<&Node>, values: &Values) -> Option<Vec<String>> {
-        let places = place.map(Node::items).unwrap_or_default();
+        let places = place.map_or_default(Node::items);
         all(words.iter().zip(places).map(|(word, place)| self.render(&word.0, Some(place), values)))
     }
 

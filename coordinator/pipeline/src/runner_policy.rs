@@ -19,7 +19,7 @@ pub(crate) fn checks(runners: &Node) -> Vec<(Check, &Node)> {
     });
     add(runners.get("registry_mirror").into_iter().collect(), |text| begins(text, &["http://", "https://"]));
     add(runners.get("cache_size").into_iter().collect(), |text| size_bytes(text).map(drop));
-    let labels = runners.get("labels").map(Node::entries).unwrap_or_default();
+    let labels = runners.get("labels").map_or_default(Node::entries);
     let values = |key| labels.iter().filter_map(move |label| label.node.get(key));
     add(values("pool").collect(), |text| text.parse::<PoolName>().map(drop).map_err(|error| error.to_string()));
     add(values("memory").collect(), |text| limits::memory(size_bytes(text)?));

@@ -35,7 +35,7 @@ pub fn to_text(pipeline: &Pipeline) -> String {
             Parent::Step(_) => "↑".to_owned(),
         };
         rows.push([format!("{}{}", branch(&lasts), step.name), on, needs(step), with(step, heads[at].is_some())]);
-        let children = forest.children.get(&at).map(Vec::as_slice).unwrap_or_default();
+        let children = forest.children.get(&at).map_or_default(Vec::as_slice);
         for (n, &child) in children.iter().enumerate().rev() {
             // Keep one level more than is shown, so that `branch` knows whether some are cut. Keeping all levels of a
             // chain of ten thousand steps would take fifty million entries.
@@ -119,7 +119,7 @@ fn needs(step: &PlannedStep) -> String {
 /// The settings that differ from the defaults.
 fn with(step: &PlannedStep, has_rows: bool) -> String {
     let spec = &step.spec;
-    let mut words = step.for_each.as_deref().map(for_each).unwrap_or_default();
+    let mut words = step.for_each.as_deref().map_or_default(for_each);
     if has_rows && words.is_empty() {
         words.push("for each row".to_owned());
     }

@@ -71,7 +71,7 @@ fn rows(steps: &[PlannedStep]) -> Result<(), String> {
     if let Some(Violation { step, message, hint, .. }) = members.as_ref().and_then(|it| it.violations().next()) {
         return Err(format!("step `{step}`: {message}; {hint}"));
     }
-    let heads = members.map(Members::into_heads).unwrap_or_default();
+    let heads = members.map_or_default(Members::into_heads);
     for (at, step) in steps.iter().enumerate() {
         let Some(deferred) = &step.deferred else { continue };
         let is_script = matches!(step.spec.command, Command::Script { .. });

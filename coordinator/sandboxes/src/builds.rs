@@ -239,7 +239,7 @@ impl Sandboxes {
         if let Some((last, lost)) = steps.last_mut().zip(order.replaces) {
             last.spec.env.insert("LONGSHORE_REPLACES".to_owned(), lost.to_string());
         }
-        let name = order.names.first().map(ToString::to_string).unwrap_or_default();
+        let name = order.names.first().map_or_default(ToString::to_string);
         self.submit(by, run, pipeline("template", Sandbox::TEMPLATE_LABEL, &name, steps)).await.map(drop)
     }
 
@@ -405,7 +405,7 @@ impl Sandboxes {
 
 fn failure(run: RunId, steps: &[StepView]) -> BuildState {
     let failed = steps.iter().find(|step| step.outcome.as_ref().is_some_and(|it| !it.is_passed()));
-    let outcome = failed.and_then(|step| step.outcome.as_ref()).map(format::outcome).unwrap_or_default();
+    let outcome = failed.and_then(|step| step.outcome.as_ref()).map_or_default(format::outcome);
     // Strip a suffix such as `-user` from the step's name, because the SDKs expect only the instruction's number.
     let step = failed.and_then(|step| step.step.as_str().split('-').next()).unwrap_or(LAST_STEP).to_owned();
     let reason = format!("step {step} of the build: {outcome}; `longshore logs {}` prints its log", run.short());

@@ -20,7 +20,7 @@ impl Service {
     /// The workers that this coordinator knows. The list is empty on a standby, and when the service only reads a past
     /// run's database file.
     pub fn workers(&self) -> Vec<WorkerView> {
-        self.live.as_ref().map(|live| live.workers.borrow().clone()).unwrap_or_default()
+        self.live.as_ref().map_or_default(|live| live.workers.borrow().clone())
     }
 
     /// The names of the workers' hosts. A repository's visitors see nothing of the fleet, and get none.

@@ -75,7 +75,7 @@ pub(crate) async fn back(
         Err(error) => return refuse(&service, &next, &format!("You are not signed in: {error}.")).await,
     };
     let (secret, mut changes) = Session::begin_as(person, wall_ms());
-    changes.extend(session_cookie(&headers).map(Session::end).unwrap_or_default());
+    changes.extend(session_cookie(&headers).map_or_default(Session::end));
     service.save(changes).await?;
     let has_tls = callback.starts_with("https://");
     let cookies = [cookie(SESSION_COOKIE, &secret, SESSION_MS / 1000, has_tls), cookie(STATE_COOKIE, "", 0, has_tls)];

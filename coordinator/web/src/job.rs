@@ -35,7 +35,7 @@ pub(crate) async fn show(
         "job": job_of(service, &view.summary).await?,
         "outcome": step.map(|step| &step.outcome),
         "usage": attempt.map(|attempt| &attempt.usage),
-        "observed": observed.map(Observed::lists).unwrap_or_default(),
+        "observed": observed.map_or_default(Observed::lists),
         "has_memory_kill": observed.is_some_and(Observed::has_memory_kill),
         "has_docker": pipeline.steps.iter().any(|step| !step.spec.features.services.is_empty()),
     });

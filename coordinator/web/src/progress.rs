@@ -138,7 +138,7 @@ pub(crate) fn histogram(durations: &[u64]) -> Vec<Bucket> {
 pub(crate) fn durations(steps: &[&StepView]) -> Vec<u64> {
     let mut counts = vec![0; u64::BITS as usize + 1];
     for ms in steps.iter().filter_map(|step| command_ms(step)) {
-        counts[(u64::BITS - ms.leading_zeros()) as usize] += 1;
+        counts[ms.bit_width() as usize] += 1;
     }
     counts
 }

@@ -135,7 +135,7 @@ pub(crate) async fn with_log(frame: &Frame<'_>, name: StepName, chosen: &Chosen)
         "row": row,
         "definition": definition,
         "why": why,
-        "observed": step.attempts.last().and_then(|last| last.observed.as_ref()).map(|it| it.lists()).unwrap_or_default(),
+        "observed": step.attempts.last().and_then(|last| last.observed.as_ref()).map_or_default(|it| it.lists()),
         "tests": tests,
         "files": files,
         "summaries": summaries,

@@ -36,7 +36,7 @@ fn table(entries: Vec<AuditEntry>) -> String {
         if let Some((end, _)) = subject.char_indices().nth(SUBJECT_CHARS_MAX) {
             subject.replace_range(end.., "…");
         }
-        let subject = run.map(|run| format!("{run} ")).unwrap_or_default() + &subject;
+        let subject = run.map_or_default(|run| format!("{run} ")) + &subject;
         table.row([local_time(at_ms), who, tenant, <&str>::from(action).to_owned(), subject]);
     }
     table.render()

@@ -84,8 +84,8 @@ fn report(restored: &Restored) -> String {
 }
 
 fn line(Credential { kind, id, name, tenant }: &Credential) -> String {
-    let name = name.as_ref().map(|name| format!(" ({})", name.escape_debug())).unwrap_or_default();
-    let tenant = tenant.as_ref().map(|tenant| format!(" of tenant {tenant}")).unwrap_or_default();
+    let name = name.as_ref().map_or_default(|name| format!(" ({})", name.escape_debug()));
+    let tenant = tenant.as_ref().map_or_default(|tenant| format!(" of tenant {tenant}"));
     format!("{kind} {id}{name}{tenant}")
 }
 

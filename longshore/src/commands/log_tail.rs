@@ -54,7 +54,7 @@ pub(crate) async fn tests_text(client: &Client, run: &RunView, style: Style) -> 
         return String::new();
     }
     let read = tokio::time::timeout(TIMEOUT, client.tests(run.summary.run)).await;
-    read.ok().and_then(Result::ok).map(|tests| reports::text(&tests, style)).unwrap_or_default()
+    read.ok().and_then(Result::ok).map_or_default(|tests| reports::text(&tests, style))
 }
 
 async fn read(client: &Client, run: RunId, step: &StepName) -> Result<Vec<String>, ClientError> {

@@ -82,7 +82,7 @@ fn table(listed: &[RunSummary], style: Style) -> String {
             style.run_state(run),
             format!("{}/{}", run.steps_settled, run.steps),
             if style.is_terminal { ago(run.submitted_at_ms) } else { local_time(run.submitted_at_ms) },
-            run.took_ms().map(duration).unwrap_or_default(),
+            run.took_ms().map_or_default(duration),
         ];
         if has_commits {
             cells.extend([

@@ -56,7 +56,7 @@ async fn retry_on_fleet(client: &Client, run: RunId, args: &RetryArgs, output: O
         Output::Text => {
             let steps = counted(u64::from(summary.steps - summary.steps_settled), "step");
             let left = members(&client.run(run).await?).map(|(_, rows)| rows.left).max().filter(|left| *left > 0);
-            let rows = left.map(|left| format!(" with {}", counted_rows(left))).unwrap_or_default();
+            let rows = left.map_or_default(|left| format!(" with {}", counted_rows(left)));
             let id = Style::detect().run_id(run);
             format!("{id} retries {steps}{rows}; follow it with `longshore watch {}`\n", run.short())
         }

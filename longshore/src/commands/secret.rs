@@ -58,7 +58,7 @@ fn list(secrets: &[SecretInfo], output: Output) -> String {
             let mut table =
                 Table::new(["secret", "set", "only for"].map(|it| (it, Align::Left)).into_iter().take(columns));
             for SecretInfo { name, set_at_ms, only } in secrets {
-                let only = only.as_ref().map(ToString::to_string).unwrap_or_default();
+                let only = only.as_ref().map_or_default(ToString::to_string);
                 table.row(&[name.clone(), local_time(*set_at_ms), only][..columns]);
             }
             table.render()

@@ -58,7 +58,7 @@ async fn print_failures(client: &Client, run: &RunView, style: Style) -> Result<
 
 fn page(run: &RunView, hosts: &Hosts, style: Style) -> String {
     let summary = &run.summary;
-    let number = summary.labels.get(NUMBER).map(|number| format!(" #{number}")).unwrap_or_default();
+    let number = summary.labels.get(NUMBER).map_or_default(|number| format!(" #{number}"));
     let mut text = format!("{}{number}  {}\n", style.paint(Colour::Bold, &summary.name), summary.run);
     text.extend(summary.labels.get(TITLE).map(|title| format!("{}\n", printable(title))));
     text.push_str(&style.run_state(summary));
@@ -179,7 +179,7 @@ fn usage_table(run: &RunView) -> String {
             step.to_string(),
             user,
             system,
-            usage.peak_memory_bytes.map(bytes).unwrap_or_default(),
+            usage.peak_memory_bytes.map_or_default(bytes),
             bytes(usage.max_rss_bytes),
         ]);
     }

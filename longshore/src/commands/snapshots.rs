@@ -52,9 +52,9 @@ fn table(snapshots: &[ListedSnapshot], hosts: &Hosts, style: Style) -> String {
             workers => counted(workers.len() as u64, "worker"),
         };
         table.row([
-            kept.map(|kept| style.run_id(kept.run)).unwrap_or_default(),
-            kept.and_then(|kept| kept.step.as_ref()).map(ToString::to_string).unwrap_or_default(),
-            kept.and_then(|kept| kept.bytes).map(bytes).unwrap_or_default(),
+            kept.map_or_default(|kept| style.run_id(kept.run)),
+            kept.and_then(|kept| kept.step.as_ref()).map_or_default(ToString::to_string),
+            kept.and_then(|kept| kept.bytes).map_or_default(bytes),
             state.to_owned(),
             on,
             view.snapshot.to_string(),

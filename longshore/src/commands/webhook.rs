@@ -54,7 +54,7 @@ async fn table(client: &Client) -> Result<String, Failure> {
     for webhook in webhooks {
         // The rest of a chat's URL is a secret.
         let host = Url::parse(&webhook.url).ok().and_then(|url| url.host_str().map(str::to_owned)).unwrap_or_default();
-        let last = client.last_delivery(&webhook.id).await?.map(result).unwrap_or_default();
+        let last = client.last_delivery(&webhook.id).await?.map_or_default(result);
         let events = events_of(&webhook);
         table.row(
             [webhook.id, host, events, webhook.tenant.unwrap_or_else(|| "all".to_owned()), last]

@@ -61,7 +61,7 @@ fn table(workers: &[WorkerView], style: Style) -> String {
             format!("{}/{}", worker.slots_free, worker.slots),
             worker.snapshots.to_string(),
             worker.parked.to_string(),
-            worker.disk_free_bytes.map(bytes).unwrap_or_default(),
+            worker.disk_free_bytes.map_or_default(bytes),
             worker.version.clone(),
         ]);
     }

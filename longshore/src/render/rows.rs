@@ -82,7 +82,7 @@ pub(crate) fn rows_table(run: &RunView, style: Style) -> String {
     let heads = heads.chain(has_missing.then_some(POSSIBLE_RATE));
     let mut table = Table::new([("step", Align::Left)].into_iter().chain(heads.map(|head| (head, Align::Right))));
     for (step, rows) in members(run) {
-        let mut cells = vec![step.step.to_string(), rows.total.map(number).unwrap_or_default()];
+        let mut cells = vec![step.step.to_string(), rows.total.map_or_default(number)];
         cells.extend(verdicts.iter().map(|verdict| cell(*verdict, count(step, rows, *verdict), style)));
         cells.extend(is_going.then(|| number(if step.outcome.is_none() { rows.left } else { 0 })));
         cells.extend(has_cached.then(|| number(rows.counts.cached)));

@@ -44,8 +44,7 @@ pub(crate) fn steps_table(run: &RunView, hosts: &Hosts, style: Style) -> String 
             step.step.to_string(),
             outcome,
             if step.rows.is_some() { String::new() } else { step.attempts.len().to_string() },
-            origin(step, style)
-                .unwrap_or_else(|| worker.map(|id| hosts.name(id.as_str())).unwrap_or_default().to_owned()),
+            origin(step, style).unwrap_or_else(|| worker.map_or_default(|id| hosts.name(id.as_str())).to_owned()),
             if has_ended { duration(last_attempt_ms(step)) } else { String::new() },
         ]);
     }

@@ -109,12 +109,12 @@ fn scores_table(head: &str, lines: &[Line<'_>], means: &[&str], style: Style) ->
         let mut cells = vec![name.clone(), number(counts.total() + left)];
         cells.extend(verdicts.iter().map(|verdict| cell(*verdict, count(counts, *verdict), style)));
         cells.extend(has_left.then(|| number(*left)));
-        cells.push(pass_rate.map(|it| style.paint(Colour::Bold, &percent(it.rate))).unwrap_or_default());
+        cells.push(pass_rate.map_or_default(|it| style.paint(Colour::Bold, &percent(it.rate))));
         cells.extend(has_missing.then(|| rate_range(counts.rate_range()).unwrap_or_default()));
-        cells.push(pass_rate.map(|it| format!("{} to {}", percent(it.low), percent(it.high))).unwrap_or_default());
+        cells.push(pass_rate.map_or_default(|it| format!("{} to {}", percent(it.low), percent(it.high))));
         let at = |k: &u32| pass_at_k.iter().find(|estimate| estimate.k == *k).map(pass_at_k_cell);
         cells.extend(ks.iter().map(|k| at(k).unwrap_or_default()));
-        cells.extend(means.iter().map(|name| values.get(*name).map(|it| decimal(it.mean)).unwrap_or_default()));
+        cells.extend(means.iter().map(|name| values.get(*name).map_or_default(|it| decimal(it.mean))));
         table.row(cells);
     }
     table.render()

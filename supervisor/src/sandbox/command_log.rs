@@ -52,7 +52,7 @@ impl CommandLog {
 
     /// Takes the lines if they are due by this time.
     pub(super) fn take(&mut self, by_ms: u64) -> Vec<(String, u64)> {
-        self.due_at_ms.take_if(|at| by_ms >= *at).map(|_| std::mem::take(&mut self.lines)).unwrap_or_default()
+        self.due_at_ms.take_if(|at| by_ms >= *at).map_or_default(|_| std::mem::take(&mut self.lines))
     }
 
     fn push(&mut self, line: &Logged, now_ms: u64) {

@@ -144,7 +144,7 @@ fn check_accounts(user: &str) -> Result<(), Failure> {
 /// only leave the host names missing.
 fn write_names() {
     let name = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    let own = name.lines().next().map(|name| format!("127.0.0.1\t{name}\n")).unwrap_or_default();
+    let own = name.lines().next().map_or_default(|name| format!("127.0.0.1\t{name}\n"));
     let hosts = format!("127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n{own}");
     let resolver = format!("nameserver {OWN_ADDRESS}\n");
     for (path, text) in [("/etc/hosts", hosts), ("/etc/resolv.conf", resolver), ("/etc/hostname", name)] {

@@ -36,7 +36,7 @@ impl Usage {
 
 fn sample(groups: &Groups) -> Sample {
     let bytes = |disk: rustix::fs::StatVfs| [disk.f_blocks, disk.f_bfree].map(|it| it.saturating_mul(disk.f_frsize));
-    let [disk_bytes, free] = rustix::fs::statvfs("/").map(bytes).unwrap_or_default();
+    let [disk_bytes, free] = rustix::fs::statvfs("/").map_or_default(bytes);
     Sample {
         at_ms: clock::wall_ms(),
         cpu_ms: tree::cpu_ms(),

@@ -48,7 +48,7 @@ pub(super) fn share<'a>(listed: &[&'a str], measured: &[Measured], part: usize, 
 
 /// FNV-1a. The standard library's hasher may differ between the versions of two workers.
 fn checksum(names: &BTreeSet<&str>) -> u64 {
-    let bytes = names.iter().flat_map(|name| name.bytes().chain([b'\n']));
+    let bytes = names.iter().flat_map(|name| name.bytes().chain(*b"\n"));
     bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
 }
 

@@ -142,7 +142,7 @@ impl<K: Keys> Row for Chain<K> {
     }
 
     fn breakdown(&self) -> String {
-        self.last.as_ref().map(step_times).unwrap_or_default()
+        self.last.as_ref().map_or_default(step_times)
     }
 
     async fn finish(self) -> Result<()> {

@@ -79,7 +79,7 @@ impl Row for Core {
                 1e6 / micros
             )
         };
-        format!("Each measurement runs in a new process.{}", self.last.map(details).unwrap_or_default())
+        format!("Each measurement runs in a new process.{}", self.last.map_or_default(details))
     }
 
     async fn finish(self) -> Result<()> {

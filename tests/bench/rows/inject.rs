@@ -125,7 +125,7 @@ impl Row for Inject {
     }
 
     fn breakdown(&self) -> String {
-        self.sources.last.as_ref().map(step_times).unwrap_or_default()
+        self.sources.last.as_ref().map_or_default(step_times)
     }
 
     async fn finish(self) -> Result<()> {

@@ -164,7 +164,7 @@ impl<L: Layer> Row for Move<L> {
     }
 
     fn breakdown(&self) -> String {
-        self.last.as_ref().map(step_times).unwrap_or_default()
+        self.last.as_ref().map_or_default(step_times)
     }
 
     async fn finish(mut self) -> Result<()> {

@@ -75,7 +75,7 @@ pub(crate) fn archive(bytes: &[u8]) {
 
 /// Recomputes each tar header's checksum. Otherwise every header that the fuzzer has changed would be rejected.
 fn with_checksums(mut tar: Vec<u8>) -> Vec<u8> {
-    for header in tar.chunks_exact_mut(512).filter(|block| &block[257..262] == b"ustar") {
+    for header in tar.as_chunks_mut::<512>().0.iter_mut().filter(|block| &block[257..262] == b"ustar") {
         header[148..156].fill(b' ');
         let sum = format!("{:06o}\0", header.iter().map(|byte| u32::from(*byte)).sum::<u32>());
         header[148..155].copy_from_slice(sum.as_bytes());

@@ -17,12 +17,12 @@ impl<'a> Operators<'a> {
 
     pub(super) fn matcher(&self) -> Matcher {
         let matcher = Matcher::builder().all(self.get("all_proxy")).no(self.get("no_proxy"));
-        matcher.http(self.get("http_proxy")).https(self.get("https_proxy")).build()
+        matcher.http(self.get("http_proxy")).https(self.get("https_proxy")).build_lossy()
     }
 
     fn get(&self, wanted: &str) -> String {
         let found = self.0.iter().find(|(name, _)| name.eq_ignore_ascii_case(wanted));
-        found.map(|(_, value)| value.clone()).unwrap_or_default()
+        found.map_or_default(|(_, value)| value.clone())
     }
 }
 

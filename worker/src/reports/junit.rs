@@ -80,10 +80,10 @@ pub(super) fn read(
         match event {
             Event::Start(element) => parser.start(&element)?,
             Event::End(_) => parser.end().map_or(Ok(()), |case| found(case, parser.identity.take()))?,
-            Event::Text(text) => parser.text(&String::from_utf8_lossy(&text)),
-            Event::CData(text) => parser.text(&String::from_utf8_lossy(&text)),
-            Event::GeneralRef(name) => parser.text(&unescaped(&[b"&", &*name, b";"].concat())),
-            Event::DocType(declared) if memchr::memmem::find(&declared, b"<!ENTITY").is_some() => {
+            Event::Text(text) => parser.text(&text),
+            Event::CData(text) => parser.text(&text),
+            Event::GeneralRef(name) => parser.text(&unescaped(&["&", &*name, ";"].concat())),
+            Event::DocType(declared) if declared.contains("<!ENTITY") => {
                 return Err("it declares entities, which are never expanded".to_owned());
             }
             Event::Eof if !parser.open.is_empty() => return Err("it is truncated".to_owned()),
@@ -98,12 +98,7 @@ pub(super) fn read(
 /// Invalid bytes must not make the whole report unreadable.
 fn text_of(bytes: Vec<u8>) -> Result<String, String> {
     let is_utf16 = matches!(*bytes, [0xff | 0xfe | 0, ..] | [_, 0, ..]);
-    let lossy = |error: std::string::FromUtf8Error| String::from_utf8_lossy(error.as_bytes()).into_owned();
-    if is_utf16 {
-        decode(bytes).map_err(|error| error.to_string())
-    } else {
-        Ok(String::from_utf8(bytes).unwrap_or_else(lossy))
-    }
+    if is_utf16 { decode(bytes).map_err(|error| error.to_string()) } else { Ok(String::from_utf8_lossy_owned(bytes)) }
 }
 
 impl Parser {
@@ -112,39 +107,39 @@ impl Parser {
         if self.open.len() == DEPTH_MAX {
             return Err(format!("it nests more than {DEPTH_MAX} elements"));
         }
-        if self.open.is_empty() && !matches!(name.as_ref(), b"testsuites" | b"testsuite") {
+        if self.open.is_empty() && !matches!(name.as_ref(), "testsuites" | "testsuite") {
             return Err("it is not a JUnit report, which begins with `testsuites` or `testsuite`".to_owned());
         }
         self.root.get_or_insert_with(|| attribute(element, "name"));
         let open = match (name.as_ref(), &mut self.case) {
-            (b"testsuite", None) => {
+            ("testsuite", None) => {
                 self.output.clear();
                 let is_positive = |count| attribute(element, count).parse::<u64>().is_ok_and(|count| count > 0);
                 let declares_failures = is_positive("errors") || is_positive("failures");
                 Open::Suite(Suite { name: attribute(element, "name"), cases_before: self.cases, declares_failures })
             }
-            (b"testcase", None) => {
+            ("testcase", None) => {
                 let case = self.case_of(element);
                 self.identity = self.identity_of(&case, element);
                 self.begin(case);
                 Open::Case
             }
-            (b"failure" | b"error", None) => {
-                let suite = self.suite().map(|suite| suite.name.clone()).unwrap_or_default();
+            ("failure" | "error", None) => {
+                let suite = self.suite().map_or_default(|suite| suite.name.clone());
                 self.begin(TestCase { message: attribute(element, "message"), ..failure_of(suite) });
                 Open::SuiteFailure
             }
-            (b"failure", Some(_)) if self.is_todo => Open::Other,
-            (b"failure" | b"error", Some(case)) => ended(case, TestState::Failed, element),
-            (b"flakyFailure" | b"flakyError", Some(case)) => ended(case, TestState::Flaky, element),
-            (b"skipped", Some(case)) => {
+            ("failure", Some(_)) if self.is_todo => Open::Other,
+            ("failure" | "error", Some(case)) => ended(case, TestState::Failed, element),
+            ("flakyFailure" | "flakyError", Some(case)) => ended(case, TestState::Flaky, element),
+            ("skipped", Some(case)) => {
                 self.is_todo = attribute(element, "type") == "todo";
                 let has_failed =
                     case.state == TestState::Skipped && NOT_STARTED.contains(&&*attribute(element, "message"));
                 ended(case, if has_failed { TestState::Failed } else { TestState::Skipped }, element)
             }
-            (b"stackTrace", _) if matches!(self.open.last(), Some(Open::Failure)) => Open::Failure,
-            (b"system-out" | b"system-err", _) if matches!(self.open.last(), Some(Open::Case | Open::Suite(_))) => {
+            ("stackTrace", _) if matches!(self.open.last(), Some(Open::Failure)) => Open::Failure,
+            ("system-out" | "system-err", _) if matches!(self.open.last(), Some(Open::Case | Open::Suite(_))) => {
                 Open::Output
             }
             _ => Open::Other,
@@ -271,14 +266,13 @@ fn ended(case: &mut TestCase, state: TestState, element: &BytesStart<'_>) -> Ope
 fn attribute(element: &BytesStart<'_>, name: &str) -> String {
     // Skip the check for duplicates, which could be slow for an element with very many attributes.
     let mut all = element.attributes();
-    let found = all.with_checks(false).map_while(Result::ok).find(|it| it.key.as_ref() == name.as_bytes());
-    found.map(|it| unescaped(&it.value).trim().to_owned()).unwrap_or_default()
+    let found = all.with_checks(false).map_while(Result::ok).find(|it| it.key.as_ref() == name);
+    found.map_or_default(|it| unescaped(&it.value).trim().to_owned())
 }
 
 /// Replaces XML entities with their characters. Text that contains an unknown XML entity is left unchanged.
-fn unescaped(raw: &[u8]) -> String {
-    let raw = String::from_utf8_lossy(raw);
-    unescape(&raw).map_or_else(|_| raw.to_string(), std::borrow::Cow::into_owned)
+fn unescaped(raw: &str) -> String {
+    unescape(raw).map_or_else(|_| raw.to_owned(), std::borrow::Cow::into_owned)
 }
 
 /// Converts a time in seconds to milliseconds. Surefire has been known to write times such as `1,234.5`, or `0,5` in

@@ -83,7 +83,7 @@ fn for_each_file(tar: impl Read, mut found: impl FnMut(String, Vec<u8>, BlobHash
             let mut bytes = Vec::new();
             entry.read_to_end(&mut bytes)?;
             let mut stamp = blake3::Hasher::new();
-            let nanos = entry.header().as_gnu().map(|header| header.atime).unwrap_or_default(); // see `FileInfo`
+            let nanos = entry.header().as_gnu().map_or_default(|header| header.atime); // see `FileInfo`
             stamp.update(&nanos);
             stamp.update(&entry.header().as_old().mtime).update(&entry.path_bytes()).update(&[0]).update(&bytes);
             found(entry.path()?.display().to_string(), bytes, BlobHash::finish(&stamp));

@@ -146,7 +146,7 @@ async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: Found
         FoundState::Result(CommandResult { outcome, exec_ms, usage, outputs, observed }) => {
             task.workspace.assume_sealed();
             task.outputs = outputs;
-            task.observed = observed.map(|it| *it).unwrap_or_default();
+            task.observed = observed.map_or_default(|it| *it);
             task.set_run_time(Duration::from_millis(exec_ms));
             End { usage: usage.map(Box::new), ..End::of(outcome) }
         }

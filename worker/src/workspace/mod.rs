@@ -66,7 +66,7 @@ impl Workspace {
             lacks_root: false,
             may_be_sealed: false,
             form: policy::snapshot_form(job),
-            chain: taken.map(|taken| taken.chain).unwrap_or_default(),
+            chain: taken.map_or_default(|taken| taken.chain),
             origin: taken.map(|_| ContainerUse::Reused),
             next: None,
         }

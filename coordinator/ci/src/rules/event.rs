@@ -90,7 +90,7 @@ pub(crate) fn describe(repository: &str, trigger: &Trigger, changed: Option<Vec<
         author: trigger.author.clone(),
         title: trigger.title.clone(),
         pull_request: trigger.pull.as_ref().map(|pull| pull.number),
-        base: trigger.pull.as_ref().map(|pull| pull.base.clone()).unwrap_or_default(),
+        base: trigger.pull.as_ref().map_or_default(|pull| pull.base.clone()),
         fork: trigger.is_fork() || trigger.is_dependabots(),
         // Treat every file as changed for a new branch without changes of its own, such as a release branch.
         changed: changed.filter(|paths| !paths.is_empty() || trigger.before.is_some()),

@@ -139,7 +139,7 @@ impl Rig {
     /// The message of the note on a topic, or an empty text.
     async fn note(&self, topic: Topic) -> String {
         let note = self.service().store.get::<Notes>(NoteKey { repository: &self.repository.id, topic }).await;
-        note.unwrap().map(|note| note.message).unwrap_or_default()
+        note.unwrap().map_or_default(|note| note.message)
     }
 }
 

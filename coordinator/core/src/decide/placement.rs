@@ -297,7 +297,7 @@ impl Core {
             return Placement::Stranded;
         }
         let name = run.log_name(parent);
-        let engine = run.available_files(parent).map(|files| files.engine.to_string()).unwrap_or_default();
+        let engine = run.available_files(parent).map_or_default(|files| files.engine.to_string());
         let reason = match start.and_then(|start| self.fleet.transfers.get(&start.id)?.given_up(self.fleet.tick)) {
             Some(why) => format!("the files of {name} could not be moved to a host of pool {pool}: {why}"),
             None => format!("no worker of pool {pool} uses Engine {engine}, which has the files of {name}"),

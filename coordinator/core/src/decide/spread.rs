@@ -155,7 +155,7 @@ impl Core {
         let id_at_home = image.as_ref().and_then(|name| run.image_named(index, name)?.found.as_ref()?.id.clone());
         let base = image.unwrap_or_else(|| run.image_name(index)).reference;
         let (workers, order) = if let Some(from) = copies.pushed.clone() {
-            let built_from = run.build(index).map(|build| build.bases.clone()).unwrap_or_default();
+            let built_from = run.build(index).map_or_default(|build| build.bases.clone());
             (receivers, Control::Fetch(Fetch { snapshot: snapshot.clone(), base, built_from, from }))
         } else {
             let Some(sender) = self.senders(&start).into_iter().find(|it| self.may_order(it, &start)) else { return };

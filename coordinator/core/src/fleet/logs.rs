@@ -84,7 +84,7 @@ impl Logs {
 
     /// The end of the stored output.
     pub(crate) fn offsets(&self, key: AttemptKey) -> Offsets {
-        self.logs.get(&key).map(|log| log.stored).unwrap_or_default()
+        self.logs.get(&key).map_or_default(|log| log.stored)
     }
 
     /// Schedules a check at `tick` for a log whose final length is known but not yet stored.

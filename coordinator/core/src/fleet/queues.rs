@@ -162,7 +162,7 @@ impl Queues {
     /// The jobs in a worker's queue.
     pub(crate) fn of_worker(&self, worker: &WorkerId) -> Vec<AttemptKey> {
         let queue = self.by_name.get(&JobQueue::Worker(worker.clone()));
-        queue.map(|queue| queue.jobs.values().map(|job| job.key).collect()).unwrap_or_default()
+        queue.map_or_default(|queue| queue.jobs.values().map(|job| job.key).collect())
     }
 
     /// All jobs that no worker has accepted yet. Queues are kept short, so there is at most about one such job per

@@ -416,7 +416,7 @@ impl Entry {
             | Self::Joined { worker, .. }
             | Self::WorkerReturned { worker }
             | Self::LeaseEnded { worker } => format!("worker {worker}"),
-            _ => self.run().map(|run| format!("run {run}")).unwrap_or_default(),
+            _ => self.run().map_or_default(|run| format!("run {run}")),
         }
     }
 }

@@ -163,7 +163,7 @@ impl RowCounts {
             change(&mut self.containers, container, by);
         }
         if let Some(ms) = exec_ms {
-            let bucket = (u64::BITS - ms.leading_zeros()) as usize;
+            let bucket = ms.bit_width() as usize;
             self.durations.resize(self.durations.len().max(bucket + 1), 0);
             self.durations[bucket] = self.durations[bucket].saturating_add_signed(by);
         }

@@ -178,7 +178,7 @@ impl JournalState {
         ensure(known.is_none_or(|known| known.incarnation.start < incarnation.start), "a later start is known")?;
         let known = self.workers.remove(id);
         let (mut owned, live_sandboxes, mut spooled) =
-            known.map(|known| (known.owned, known.live_sandboxes, known.spooled)).unwrap_or_default();
+            known.map_or_default(|known| (known.owned, known.live_sandboxes, known.spooled));
         // Reset the attempts' event numbers to 0, so that even the restarted worker's first heartbeat is expected to
         // list all of them.
         owned.values_mut().chain(spooled.values_mut()).for_each(|number| *number = 0);

@@ -237,7 +237,7 @@ impl Run {
     pub(crate) fn had_other_images(&self, step: usize, result: &AttemptResult) -> bool {
         let had = |ancestor: usize| {
             let result = self.steps[ancestor].attempts.last().and_then(|attempt| attempt.result());
-            let found = result.map(|result| result.other_images.clone()).unwrap_or_default();
+            let found = result.map_or_default(|result| result.other_images.clone());
             self.other_contents(ancestor) == Some(found)
         };
         !self.pipeline.is_extended

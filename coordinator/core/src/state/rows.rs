@@ -148,7 +148,7 @@ impl Rows {
     /// What a step had done before its row was restarted. All other steps have the default.
     pub(crate) fn before_restart(&self, step: usize) -> BeforeRestart {
         let row = self.row_of(step).and_then(|row| Some((row, self.set_of(step)?)));
-        row.map(|(row, set)| row.before_restart[set.place(member_of(step))]).unwrap_or_default()
+        row.map_or_default(|(row, set)| row.before_restart[set.place(member_of(step))])
     }
 
     pub(super) fn row_mut(&mut self, step: usize) -> &mut OpenRow {

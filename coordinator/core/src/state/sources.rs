@@ -25,7 +25,7 @@ impl Run {
             let is_instance = self.graph.placeholder.contains_key(&step);
             !is_of_row(parent) && (is_of_row(step) || is_instance || self.graph.children[parent] > 1)
         });
-        let inherited = parent.map(|parent| self.sources_seen_by(parent)).unwrap_or_default();
+        let inherited = parent.map_or_default(|parent| self.sources_seen_by(parent));
         Some(Box::new(TrackedSources { inherited, update, has_siblings, overwritten, completes_parent, survey }))
     }
 

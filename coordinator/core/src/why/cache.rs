@@ -13,7 +13,7 @@ pub(super) const EXPORTED: &str = "the cache had no result for the same image, e
 /// Builds the sentence that explains a cache miss. `look` lists the workers whose local caches were considered. It is
 /// `None` if the coordinator looked in its own cache records instead.
 pub(super) fn missed(key: &str, look: Option<&CacheLook>, owner: Option<&WorkerId>, pool: &PoolName) -> String {
-    let reason = look.map(|look| format!(": {}", reason(look, owner, pool))).unwrap_or_default();
+    let reason = look.map_or_default(|look| format!(": {}", reason(look, owner, pool)));
     format!("no snapshot was found for its cache key {key}{reason}")
 }
 
@@ -21,8 +21,7 @@ pub(super) fn missed(key: &str, look: Option<&CacheLook>, owner: Option<&WorkerI
 pub(super) fn no_result(step: &PlannedStep) -> String {
     let rule = step.cache.as_ref();
     let content = if rule.is_some_and(|rule| !rule.files.is_empty()) { "`files`" } else { "sources" };
-    let age =
-        rule.and_then(|rule| rule.ttl_ms).map(|ttl| format!(" of the last {}", duration_text(ttl))).unwrap_or_default();
+    let age = rule.and_then(|rule| rule.ttl_ms).map_or_default(|ttl| format!(" of the last {}", duration_text(ttl)));
     format!("the cache had no result{age} for the same image, earlier steps, command, environment and {content}")
 }
 

@@ -35,7 +35,7 @@ pub(super) fn charge(end: &End) -> Option<Charge> {
 /// Builds the sentence that says how an attempt ended. `after` is a phrase such as ` after 3 s` if the attempt's
 /// command had started.
 pub(super) fn sentence(end: &End, attempt: Attempt, owner: Option<&WorkerId>, after: &str) -> String {
-    let on = owner.map(|owner| format!(" on {}", words::worker(owner))).unwrap_or_default();
+    let on = owner.map_or_default(|owner| format!(" on {}", words::worker(owner)));
     let text = match end {
         End::Finished(AttemptResult { outcome, .. }) => finished(outcome, attempt, &on, after),
         End::Lost { reason } => format!("attempt {attempt}{on} was lost{after}: {reason}"),

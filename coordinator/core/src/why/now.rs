@@ -166,7 +166,7 @@ fn queued(timeline: &Timeline<'_>, present: Option<&LiveStep>) -> Vec<String> {
 /// Sentences about an attempt that a worker has claimed.
 fn at_worker(timeline: &Timeline<'_>, present: Option<&LiveStep>) -> Vec<String> {
     let Some(attempt) = &timeline.attempt else { return Vec::new() };
-    let owner = attempt.owner.map(words::worker).unwrap_or_default();
+    let owner = attempt.owner.map_or_default(words::worker);
     let preparing = timeline.phase() == StepPhase::Preparing;
     let does = if preparing { "prepares the container" } else { "runs the command" };
     let mut now = vec![format!("{owner} {does} of attempt {}", attempt.number)];

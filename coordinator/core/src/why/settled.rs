@@ -49,7 +49,7 @@ impl Timeline<'_> {
             }
             Outcome::Skipped { because } => {
                 let needed = self.progress.of(ExecutionId::of_step(self.run, &because.as_str().into())).outcome;
-                let how = needed.map(|outcome| format!(", which {}", words::ended(outcome))).unwrap_or_default();
+                let how = needed.map_or_default(|outcome| format!(", which {}", words::ended(outcome)));
                 format!("it was skipped because it waits for {because}{how}")
             }
             Outcome::Cancelled { by: CancelledBy::Sibling(failed) } => {

@@ -192,7 +192,7 @@ impl<'a> Timeline<'a> {
             return format!("{}~{number}", self.name_of(of));
         }
         let own = (execution == self.execution).then_some(&self.name);
-        own.or_else(|| self.progress.name_of_needed(execution)).map(ToString::to_string).unwrap_or_default()
+        own.or_else(|| self.progress.name_of_needed(execution)).map_or_default(ToString::to_string)
     }
 
     pub(super) fn is_own_or_parent(&self, execution: ExecutionId) -> bool {
@@ -315,7 +315,7 @@ impl<'a> Timeline<'a> {
             _ => (!self.step.when.is_passed()).then_some("when"),
         };
         self.cancelled |= spared.is_none();
-        let text = text + &spared.map(|key| format!(", but not this step ({key})")).unwrap_or_default();
+        let text = text + &spared.map_or_default(|key| format!(", but not this step ({key})"));
         self.add(at, About::Cancelled, text);
     }
 
@@ -403,8 +403,7 @@ impl<'a> Timeline<'a> {
             };
             self.add_of(attempt, at, About::Cache, text);
         }
-        let after =
-            started_at.map(|started| format!(" after {}", time(at.saturating_sub(started)))).unwrap_or_default();
+        let after = started_at.map_or_default(|started| format!(" after {}", time(at.saturating_sub(started))));
         self.entries.push(TimelineEntry {
             at_ms: at,
             about: About::Ended,

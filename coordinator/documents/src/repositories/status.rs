@@ -133,7 +133,7 @@ impl Status {
     /// The status of a whole run, or `None` if the run reports no status. `outcome` is passed separately because the
     /// summary may already show a later state.
     pub fn of_run(run: &RunSummary, outcome: Option<RunOutcome>, steps: &[StepView]) -> Option<Self> {
-        let took = run.took_ms().map(|ms| format!(" in {}", format::duration(ms))).unwrap_or_default();
+        let took = run.took_ms().map_or_default(|ms| format!(" in {}", format::duration(ms)));
         let failed = steps.iter().find(|step| step.fails_its_run());
         let asking = steps.iter().find(|step| step.awaits_approval.is_some());
         let (state, description) = match outcome {

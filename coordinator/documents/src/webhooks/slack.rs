@@ -45,7 +45,7 @@ fn text(headline: String, labels: &Labels, items: &[String]) -> String {
 
 fn run_headline(event: WebhookEvent, run: &RunSummary, url: &str) -> String {
     let link = format!("<{url}/runs/{}|{}>", run.run, escaped(&short_name(run)));
-    let outcome = run.outcome.map(|outcome| outcome.to_string().replace('_', " ")).unwrap_or_default();
+    let outcome = run.outcome.map_or_default(|outcome| outcome.to_string().replace('_', " "));
     let took = format::duration(run.took_ms().unwrap_or(0));
     match event {
         WebhookEvent::BranchFailed => format!("🔴 {} is red: {link} {outcome}", branch(&run.labels)),
@@ -57,7 +57,7 @@ fn run_headline(event: WebhookEvent, run: &RunSummary, url: &str) -> String {
 }
 
 fn file_headline(PipelineFile { name, errors, labels }: &PipelineFile, url: &str) -> String {
-    let repository = labels.get(REPOSITORY).map(|name| id_of(name)).unwrap_or_default();
+    let repository = labels.get(REPOSITORY).map_or_default(|name| id_of(name));
     let link = format!("<{url}/repositories/{repository}/events/{}|{}>", label(labels, EVENT_ID), escaped(name));
     match errors {
         Some(_) => format!("🔴 {} is red: {link} cannot run", branch(labels)),
@@ -75,7 +75,7 @@ fn label(labels: &Labels, key: &str) -> String {
 
 fn result(step: &StepView) -> String {
     let Some(rows) = step.rows.as_ref().filter(|rows| rows.counts.results() > 0) else {
-        return step.outcome.as_ref().map(format::outcome).unwrap_or_default();
+        return step.outcome.as_ref().map_or_default(format::outcome);
     };
     let passed = rows.counts.of(Verdict::Passed);
     let scored = passed + rows.counts.of(Verdict::Failed);

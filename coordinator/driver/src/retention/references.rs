@@ -57,7 +57,7 @@ impl References {
                          excluded.tenants, uploaded_at_ms = MAX(uploaded_at_ms, excluded.uploaded_at_ms)";
             self.insert("INSERT INTO listed ", merge, &page, |mut values, file| {
                 values.push_bind(file.hash.to_string()).push_bind(sql(file.bytes)).push_bind(sql(file.uploaded_at_ms));
-                values.push_bind(file.tenant.as_ref().map(|tenant| format!("{tenant} ")).unwrap_or_default());
+                values.push_bind(file.tenant.as_ref().map_or_default(|tenant| format!("{tenant} ")));
             })
             .await?;
         }

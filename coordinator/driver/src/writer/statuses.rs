@@ -45,7 +45,7 @@ impl Writer {
     }
 
     fn statuses(&self, entry: &Entry, run: &RunSummary, changed: &[StepRow]) -> Vec<Option<Status>> {
-        let all_steps = || self.core.run_view(run.run).map(|view| view.steps).unwrap_or_default();
+        let all_steps = || self.core.run_view(run.run).map_or_default(|view| view.steps);
         let has_step_statuses = run.labels.contains_key(STEP_STATUSES);
         if let Entry::RunSettled { outcome, .. } = entry {
             return vec![Status::of_run(run, Some(*outcome), &all_steps())];

@@ -39,8 +39,7 @@ impl Writer {
             };
             let Some(run) = self.core.run_summary(*run) else { continue };
             let is_run = event == WebhookEvent::RunSettled;
-            let steps =
-                is_run.then(|| self.core.run_view(run.run)).flatten().map(|view| view.steps).unwrap_or_default();
+            let steps = is_run.then(|| self.core.run_view(run.run)).flatten().map_or_default(|view| view.steps);
             let batch = steps.iter().any(|step| step.rows.is_some()).then_some(WebhookEvent::BatchSettled);
             let mut payload =
                 Payload { event, at_ms: row.at_ms, run: Some(run.clone()), step: step.cloned(), file: None };

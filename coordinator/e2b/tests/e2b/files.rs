@@ -21,9 +21,9 @@ fn form(sandbox: &Sandbox, path: &str, files: &[(&str, &str)]) -> RequestBuilder
 
 /// The URL that an SDK would sign for the file `/f`.
 fn signed(token: &str, operation: &str, user: &str, expiration: Option<u64>) -> String {
-    let until = expiration.map(|until| format!(":{until}")).unwrap_or_default();
+    let until = expiration.map_or_default(|until| format!(":{until}"));
     let signature = STANDARD_NO_PAD.encode(Sha256::digest(format!("/f:{operation}:{user}:{token}{until}")));
-    let expiration = expiration.map(|until| format!("&signature_expiration={until}")).unwrap_or_default();
+    let expiration = expiration.map_or_default(|until| format!("&signature_expiration={until}"));
     format!("/files?path=/f&username={user}&signature=v1_{}{expiration}", signature.replace('+', "%2B"))
 }
 

@@ -4,14 +4,13 @@
 //! the entries of a full tar, with their modes and modification times. So a file that was only touched is packed again.
 
 use std::collections::{HashMap, HashSet};
-use std::fs::Metadata;
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use longshore_protocol::process::wall_ms;
 use longshore_protocol::sources::{Entry, Kind, Manifest, Name};
-use walkdir::DirEntry;
+use walkdir::os::unix::MetadataExt as _;
+use walkdir::{DirEntry, Metadata};
 
 use super::directory::Directory;
 use super::error::{SourceError, in_scratch};

@@ -161,7 +161,7 @@ impl Directory {
     /// Charges bytes that are about to be read to the read budget. Fails if the budget is used up.
     pub(super) fn spend(&self, bytes: u64) -> io::Result<()> {
         let Some(Bounds { bytes_left, .. }) = &self.bounds else { return Ok(()) };
-        let spent = bytes_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(bytes));
+        let spent = bytes_left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(bytes));
         spent.map(drop).map_err(|_| io::Error::other("the pipeline and its archive ask for too much work"))
     }
 

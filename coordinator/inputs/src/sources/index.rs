@@ -4,14 +4,16 @@
 //! An index is a cache. If it is missing, damaged or cannot be written, the directory is packed whole.
 
 use std::collections::HashMap;
-use std::fs::{self, DirBuilder, Metadata};
+use std::fs::{self, DirBuilder};
 use std::io::{self, Write as _};
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::PathBuf;
 
 use longshore_protocol::Blob;
 use longshore_protocol::sources::{Decoder, Manifest, Name, encode_bytes};
+use walkdir::Metadata;
+use walkdir::os::unix::MetadataExt as _;
 
 use super::selection::Selection;
 

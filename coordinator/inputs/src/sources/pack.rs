@@ -139,7 +139,8 @@ pub fn pack_path(base: &Directory, path: &str) -> Result<(Packed, Option<String>
 
 /// Every entry, sorted by name, a directory before its content.
 fn walk(dir: &Path) -> walkdir::IntoIter {
-    WalkDir::new(dir).sort_by_file_name().into_iter()
+    // By default each level holds a file descriptor, and a deep tree would use up a shell's 1,024.
+    WalkDir::new(dir).max_open(64).sort_by_file_name().into_iter()
 }
 
 /// How the walk goes on after an entry.
@@ -207,7 +208,7 @@ impl<'d> Packer<'d> {
         Ok(())
     }
 
-    fn add(&mut self, entry: walkdir::Result<DirEntry>) -> Result<Next, SourceError> {
+    fn add(&mut self, entry: Result<DirEntry, walkdir::Error>) -> Result<Next, SourceError> {
         let entry = match entry {
             Ok(entry) => entry,
             Err(error) => return self.walk_failed(error),

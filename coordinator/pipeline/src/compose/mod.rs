@@ -72,7 +72,7 @@ fn rank(all: &mut [ComposeService]) -> Option<()> {
 
 /// The services that `docker compose up` starts, with the main one first.
 fn started<'a>(root: &'a Node, main: Option<&str>) -> Read<Vec<&'a Entry>> {
-    let all = root.get("services").map(Node::entries).unwrap_or_default();
+    let all = root.get("services").map_or_default(Node::entries);
     let has_profile = |entry: &Entry| entry.node.get("profiles").is_some_and(|it| !it.items().is_empty());
     let mut entries: Vec<_> = all.iter().filter(|entry| !has_profile(entry) || Some(&*entry.key) == main).collect();
     if entries.is_empty() {

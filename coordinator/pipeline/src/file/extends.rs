@@ -27,7 +27,7 @@ struct Bases<'a> {
 
 /// Copies the inherited keys into each step, and removes the `x-` keys. Returns `None` only after reporting an error.
 pub(super) fn apply(mut root: Node, diagnostics: &mut Diagnostics) -> Option<Node> {
-    let steps = root.get("steps").map(Node::items).unwrap_or_default();
+    let steps = root.get("steps").map_or_default(Node::items);
     let shared = root.entries().iter().filter(|entry| entry.key.starts_with(SHARED_PREFIX));
     let named = steps.iter().filter_map(|step| Some((step.get("name")?.text(), step)));
     let mut bases = Bases { by_name: named.chain(shared.map(|it| (&*it.key, &it.node))).collect(), bytes: 0 };

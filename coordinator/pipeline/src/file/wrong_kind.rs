@@ -93,7 +93,7 @@ fn other_key(node: &Node, schema: &Json, subject: Subject<'_>) -> Option<String>
 
 /// Adds each unit with which a number is a valid duration or size.
 fn with_unit(node: &Node, schema: &Json, key: &str) -> Option<String> {
-    let number = Some(node.text()).filter(|_| node.kind() == "a number")?;
+    let number = (node.kind() == "a number").then(|| node.text())?;
     let examples = schema["examples"].as_array()?.iter().filter_map(Json::as_str);
     let with = |unit: &str| format!("{number}{unit}");
     let mut candidates = Vec::new();

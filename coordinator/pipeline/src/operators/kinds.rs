@@ -165,7 +165,7 @@ impl Checker<'_> {
             (Some("matrix" | "git" | "run" | ROW), _) | (_, Some("steps")) => Kinds::of(Text),
             (Some("parameters"), _) => {
                 let value = name.and_then(|name| self.context.get_attr("parameters").ok()?.get_attr(name).ok());
-                value.map(|value| Kinds::of_value(&value)).unwrap_or_default()
+                value.map_or_default(|value| Kinds::of_value(&value))
             }
             _ => self.kinds(of)?.entry(),
         })

@@ -41,7 +41,7 @@ impl Writer {
             Expr::GetItem(get) => format!("{}[{}]", self.primary(&get.expr), self.value(&get.subscript_expr)),
             Expr::Slice(slice) => {
                 let bounds = [&slice.start, &slice.stop, &slice.step];
-                let bounds = bounds.map(|bound| bound.as_ref().map(|it| self.value(it)).unwrap_or_default());
+                let bounds = bounds.map(|bound| bound.as_ref().map_or_default(|it| self.value(it)));
                 format!("{}[{}]", self.primary(&slice.expr), bounds.join(":"))
             }
             Expr::Call(call) => format!("{}({})", self.primary(&call.expr), self.arguments(&call.args)),

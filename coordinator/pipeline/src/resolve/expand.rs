@@ -32,8 +32,8 @@ pub(super) fn expand(
         let chain: Vec<usize> = chain.take_while(|at| !std::mem::replace(&mut seen[*at], true)).collect();
         for at in chain.into_iter().rev() {
             let parent = parent_of(at).and_then(|parent| all[parent].as_ref());
-            let cases = parent.map(|parent| parent.cases.clone()).unwrap_or_default();
-            let parent = Pairing::new(parent.map(|parent| parent.instances.as_slice()).unwrap_or_default());
+            let cases = parent.map_or_default(|parent| parent.cases.clone());
+            let parent = Pairing::new(parent.map_or_default(|parent| parent.instances.as_slice()));
             let mut own = reader.expand(&steps[at], &nodes[at], &parent, cases, diagnostics);
             if let Some(split) = &steps[at].split {
                 own.instances = parts_of(&own, &parent, split.parts).unwrap_or_else(|error| {

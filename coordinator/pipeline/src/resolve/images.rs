@@ -13,11 +13,11 @@ use crate::syntax::scalars::Either;
 use crate::syntax::tree::Node;
 
 pub(super) fn named_builds<'a>(raw: &'a RawPipeline, root: &'a Node, diagnostics: &mut Diagnostics) -> NamedBuilds<'a> {
-    let steps = raw.steps.iter().zip(root.get("steps").map(Node::items).unwrap_or_default());
+    let steps = raw.steps.iter().zip(root.get("steps").map_or_default(Node::items));
     let defaults = root.get("defaults").map(|node| (&raw.defaults.image, &raw.defaults.services, node));
     let mut named = NamedBuilds::new();
     for (image, services, node) in defaults.into_iter().chain(steps.map(|(it, node)| (&it.image, &it.services, node))) {
-        let services = services.iter().flatten().zip(node.get("services").map(Node::items).unwrap_or_default());
+        let services = services.iter().flatten().zip(node.get("services").map_or_default(Node::items));
         let of_services = services.map(|(RawService { image, .. }, node)| (image, node));
         for (image, node) in image.iter().map(|image| (image, node)).chain(of_services) {
             // Report two builds with the same name, unless both have the same source location. In that case a YAML

@@ -48,7 +48,7 @@ pub(super) fn of_steps(
     names: &Names<'_>,
     diagnostics: &mut Diagnostics,
 ) -> Vec<Links> {
-    let nodes = root.get("steps").map(Node::items).unwrap_or_default();
+    let nodes = root.get("steps").map_or_default(Node::items);
     let shared = [root.get("env"), root.get("defaults").and_then(|defaults| defaults.get("env"))];
     let shared: Vec<_> = shared.into_iter().flatten().flat_map(Node::entries).collect();
     let shared: Vec<_> = shared.iter().flat_map(|entry| references(&entry.node, text)).collect();
@@ -57,7 +57,7 @@ pub(super) fn of_steps(
         let mut find = |name: &str, key: &str, span: Span| {
             names.find(&step.name, name, key, span).map_err(|error| diagnostics.add(error.may_follow())).ok()
         };
-        let items = |key| node.get(key).map(Node::items).unwrap_or_default();
+        let items = |key| node.get(key).map_or_default(Node::items);
         let parent = step.from.as_deref().and_then(|from| find(from, "from", node.place("from")));
         let needs = step.needs.iter().zip(items("needs"));
         let needs = needs.filter_map(|(name, place)| find(name, "needs", place.head())).collect();
@@ -81,7 +81,7 @@ pub(super) fn of_steps(
 /// The YAML values in a step's definition that can contain expressions referring to other steps.
 fn texts(step: &Node) -> impl Iterator<Item = &Node> {
     let values = ["env", "matrix"].into_iter().filter_map(|key| step.get(key)).flat_map(Node::entries);
-    let words = step.get("command").map(Node::items).unwrap_or_default();
+    let words = step.get("command").map_or_default(Node::items);
     let names =
         step.get("push").and_then(|push| push.get("to")).into_iter().flat_map(|to| to.items().iter().chain([to]));
     values.map(|entry| &entry.node).chain(words).chain(names).chain(step.get("run")).chain(step.get("image"))

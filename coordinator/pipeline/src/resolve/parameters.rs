@@ -26,7 +26,7 @@ pub(super) fn values(
         errors.push(error.suggest(name, raw.parameters.keys().map(String::as_str)));
     }
     let mut values = BTreeMap::new();
-    for entry in root.get("parameters").map(Node::entries).unwrap_or_default() {
+    for entry in root.get("parameters").map_or_default(Node::entries) {
         // If the parameter is missing here, an error has already been reported.
         let (name, parameter) = raw.parameters.get_key_value(&entry.key)?;
         errors.extend(check_name("parameter", "parameters", entry));

@@ -98,7 +98,7 @@ impl Resolver<'_> {
             }
             (None, Some(words)) => {
                 let place = node.get("command");
-                let places = place.map(Node::items).unwrap_or_default();
+                let places = place.map_or_default(Node::items);
                 let words = words.iter().zip(places).map(|(word, place)| self.template(&word.0, Some(place), values));
                 let words: Vec<_> = words.collect::<Option<_>>()?;
                 (Command::Argv(words.iter().map(ToString::to_string).collect()), words, place)
@@ -154,7 +154,7 @@ impl Resolver<'_> {
         };
         let written = written.as_deref().unwrap_or_default();
         self.check(limits::sources(written.len()), place)?;
-        let places = place.map(Node::items).unwrap_or_default();
+        let places = place.map_or_default(Node::items);
         let mut sources = Vec::with_capacity(written.len());
         for (source, place) in written.iter().zip(places) {
             let path = self.render(&source.path, place.get("path"), values);

@@ -143,7 +143,7 @@ impl Templates {
     ) -> Result<Option<T>, TemplateError> {
         let error = |(message, hint)| TemplateError { message, part: whole.to_owned(), hint };
         let invalid = |bad: minijinja::Error| {
-            let detail = bad.detail().map(|detail| format!(": {detail}")).unwrap_or_default();
+            let detail = bad.detail().map_or_default(|detail| format!(": {detail}"));
             error((format!("`{whole}` is not a valid expression{detail}"), hint_for_operators(code)))
         };
         let expression = self.environment.compile_expression(code).map_err(invalid)?;

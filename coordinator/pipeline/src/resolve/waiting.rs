@@ -96,7 +96,7 @@ impl Resolver<'_> {
             RawRetry::Rule(RawRetryRule { max, on, backoff }) => {
                 let backoff = backoff.as_ref().map_or(Ok(0), |text| units::duration_ms(&text.0));
                 let backoff = self.check(backoff, place.and_then(|rule| rule.get("backoff")));
-                let places = place.and_then(|rule| rule.get("on")).map(Node::items).unwrap_or_default();
+                let places = place.and_then(|rule| rule.get("on")).map_or_default(Node::items);
                 let entries = on.iter().flatten().zip(places);
                 let on: Vec<_> = entries.map(|(on, place)| self.check(RetryOn::parse(&on.0), Some(place))).collect();
                 Retry { max: *max, on: on.into_iter().collect::<Option<_>>()?, backoff_ms: backoff? }

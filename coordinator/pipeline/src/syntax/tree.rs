@@ -185,8 +185,8 @@ impl<'t> Reader<'t> {
     fn document(&mut self) -> Read<Node> {
         loop {
             match self.next()? {
-                (Event::DocumentStart(..), _) => break,
-                (Event::StreamEnd, span) => {
+                (Event::DocumentStart { .. }, _) => break,
+                (Event::StreamEnd { .. }, span) => {
                     let hint = "a pipeline needs at least a `name` and `steps`";
                     return Err(Box::new(Diagnostic::new("the file is empty").at(span, "nothing here").hint(hint)));
                 }
@@ -197,8 +197,8 @@ impl<'t> Reader<'t> {
         let root = self.node(first, first_span, 0)?;
         loop {
             match self.next()? {
-                (Event::StreamEnd, _) => return Ok(root),
-                (Event::DocumentStart(..), span) => {
+                (Event::StreamEnd { .. }, _) => return Ok(root),
+                (Event::DocumentStart { .. }, span) => {
                     let error = Diagnostic::new("a file can have only one pipeline");
                     return Err(Box::new(error.at(span, "a second document begins here")));
                 }
@@ -228,20 +228,21 @@ impl<'t> Reader<'t> {
             }
             // Repeat the end-of-stream event if there are no more events. This cannot loop, because every caller stops
             // at that event.
-            None => Ok((Event::StreamEnd, 0..0)),
+            None => Ok((Event::stream_end(), 0..0)),
         }
     }
 
     fn node(&mut self, event: Event<'t>, span: Span, depth: usize) -> Read<Node> {
         check_depth(depth, &span)?;
         let (id, tag, node) = match event {
-            Event::Scalar(text, style, id, tag) => {
-                let value = Value::Scalar { text: text.into_owned(), plain: style == ScalarStyle::Plain };
-                (id, tag, Node { span, value })
+            Event::Scalar { value, style, anchor_id, tag, .. } => {
+                let value =
+                    Value::Scalar { text: value.into_owned(), plain: matches!(style, ScalarStyle::Plain { .. }) };
+                (anchor_id, tag, Node { span, value })
             }
-            Event::SequenceStart(_, id, tag) => (id, tag, self.list(span, depth)?),
-            Event::MappingStart(_, id, tag) => (id, tag, self.map(span, depth)?),
-            Event::Alias(id) => return self.alias(id, span, depth),
+            Event::SequenceStart { anchor_id, tag, .. } => (anchor_id, tag, self.list(span, depth)?),
+            Event::MappingStart { anchor_id, tag, .. } => (anchor_id, tag, self.map(span, depth)?),
+            Event::Alias { anchor_id, .. } => return self.alias(anchor_id, span, depth),
             _ => return Err(Box::new(Diagnostic::new("invalid YAML: a value is missing").at(span, "here"))),
         };
         if tag.is_some() {
@@ -259,7 +260,7 @@ impl<'t> Reader<'t> {
         let mut items = Vec::new();
         loop {
             match self.next()? {
-                (Event::SequenceEnd, end) => {
+                (Event::SequenceEnd { .. }, end) => {
                     return Ok(Node { span: start.start..end.end.max(start.end), value: Value::List(items) });
                 }
                 (event, span) => items.push(self.node(event, span, depth + 1)?),
@@ -272,7 +273,7 @@ impl<'t> Reader<'t> {
         let mut seen: HashMap<String, Span> = HashMap::new();
         loop {
             let key = match self.next()? {
-                (Event::MappingEnd, end) => {
+                (Event::MappingEnd { .. }, end) => {
                     return Ok(Node { span: start.start..end.end.max(start.end), value: Value::Map(merged(entries)) });
                 }
                 (event, span) => self.node(event, span, depth + 1)?,

@@ -77,7 +77,7 @@ impl Event {
     }
 
     pub(crate) fn values(&self) -> BTreeMap<String, Json> {
-        let number = self.pull_request.map(|number| number.to_string()).unwrap_or_default();
+        let number = self.pull_request.map_or_default(|number| number.to_string());
         let texts = [
             ("name", self.name.word()),
             ("repository", &self.repository),

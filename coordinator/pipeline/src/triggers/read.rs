@@ -52,7 +52,7 @@ pub(crate) fn path_filters(
     diagnostics: &mut Diagnostics,
 ) -> PathFilters {
     let mut reader = Reader { diagnostics, bytes_left: PATTERNS_BYTES_MAX };
-    let steps = raw.steps.iter().zip(root.get("steps").map(Node::items).unwrap_or_default());
+    let steps = raw.steps.iter().zip(root.get("steps").map_or_default(Node::items));
     let of_steps = steps.filter_map(|(step, node)| Some((step.name.clone(), reader.patterns(node, "paths")?)));
     PathFilters { of_steps: of_steps.collect(), definitions: texts.names().map(str::to_owned).collect() }
 }
@@ -87,7 +87,7 @@ impl Reader<'_> {
     }
 
     fn events(&mut self, raw: &RawPipeline, events: &RawEvents, on: &Node) -> Triggers {
-        let places = on.get("schedule").map(Node::items).unwrap_or_default();
+        let places = on.get("schedule").map_or_default(Node::items);
         if let Some(beyond) = places.get(SCHEDULES_MAX) {
             self.invalid(format!("a pipeline can have at most {SCHEDULES_MAX} schedules"), beyond);
         }

@@ -9,7 +9,7 @@ const KEYS: [&str; 3] = ["branches", "tags", "paths"];
 /// One warning for each pattern of `on` or of a step that can never match.
 pub(crate) fn warnings(root: &Node) -> Vec<String> {
     let events = ["push", "pull_request"].into_iter().filter_map(|event| root.get("on")?.get(event));
-    let steps = root.get("steps").map(Node::items).unwrap_or_default();
+    let steps = root.get("steps").map_or_default(Node::items);
     events.chain(steps).flat_map(problems).map(|(message, _)| message).collect()
 }
 
@@ -17,7 +17,7 @@ pub(crate) fn warnings(root: &Node) -> Vec<String> {
 pub(super) fn problems(filter: &Node) -> Vec<(String, &Node)> {
     let mut problems = Vec::new();
     for key in KEYS {
-        for node in filter.get(key).map(Node::items).unwrap_or_default() {
+        for node in filter.get(key).map_or_default(Node::items) {
             let pattern = node.text();
             problems
                 .extend(reason(key, pattern).map(|why| (format!("`{pattern}` in `{key}` never matches: {why}"), node)));

@@ -14,14 +14,14 @@ const HARMLESS: [&str; 5] = ["commit", "name", "repository", "pull_request", "fo
 /// Reports each untrusted value that is used where it could become code. `place_of` finds a part of a value in the
 /// file.
 pub(crate) fn check(root: &Node, place_of: impl Fn(&str, &Node) -> std::ops::Range<usize>, found: &mut Diagnostics) {
-    let steps = root.get("steps").map(Node::items).unwrap_or_default();
+    let steps = root.get("steps").map_or_default(Node::items);
     let mut code = Vec::new();
     for step in steps.iter().chain(root.get("defaults")) {
         code.extend(step.get("run").map(|script| ("`run`", script)));
         code.extend(step.get("split").and_then(|split| split.get("list")).map(|script| ("`split.list`", script)));
         // Treat `matrix` as code too, because an untrusted value there could reach `run` as `matrix.NAME`.
         code.extend(step.get("matrix").map(|matrix| ("`matrix`", matrix)));
-        let services = step.get("services").map(Node::items).unwrap_or_default();
+        let services = step.get("services").map_or_default(Node::items);
         let with_commands = services.iter().flat_map(|service| [Some(service), service.get("ready")]).flatten();
         for command in with_commands.chain([step]).filter_map(|it| it.get("command")) {
             code.extend(scripts(command).map(|script| ("this part of `command`", script)));
@@ -57,7 +57,7 @@ fn scripts(command: &Node) -> impl Iterator<Item = &Node> {
 }
 
 fn untrusted_name(code: &str, parameters: Option<&Node>) -> Option<String> {
-    let declared = parameters.map(Node::entries).unwrap_or_default();
+    let declared = parameters.map_or_default(Node::entries);
     // The tokenizer splits a name at `-`, so compare only the part before the first dash.
     let has_free = |start: &str| {
         let is_meant = |name: &str| start.is_empty() || name.split('-').next() == Some(start);

@@ -72,7 +72,7 @@ fn no_text_of_an_event_stands_where_it_could_become_code() {
     let errors = |step: &str| {
         let parameters = "{free: {default: a}, safe: {options: [a], default: a}, n: {type: number, default: 1}}";
         let text = format!("{{name: p, on: push, parameters: {parameters}, steps: [{{name: a, image: i, {step}}}]}}");
-        parse(&text).err().map(|errors| format!("{errors:#}")).unwrap_or_default()
+        parse(&text).err().map_or_default(|errors| format!("{errors:#}"))
     };
     for step in [
         "run: 'echo ${{ event.title }}'",

@@ -77,7 +77,7 @@ impl SignInApp {
     pub fn authorize_url(&self, callback: &str, state: &str) -> String {
         let [id, callback, state] = [&self.client_id, callback, state].map(percent_encoded);
         let scopes = dialect_of(self.kind).sign_in_scopes;
-        let scope = scopes.map(|scopes| format!("&scope={}", percent_encoded(scopes))).unwrap_or_default();
+        let scope = scopes.map_or_default(|scopes| format!("&scope={}", percent_encoded(scopes)));
         let query = format!("client_id={id}&redirect_uri={callback}&response_type=code&state={state}{scope}");
         format!("{}/login/oauth/authorize?{query}", self.root)
     }

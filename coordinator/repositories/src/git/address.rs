@@ -132,7 +132,7 @@ fn of_url(text: &str) -> Result<(String, String, String), String> {
     if !matches!(url.scheme(), "http" | "https" | "ssh" | "git") || url.query().or(url.fragment()).is_some() {
         return Err(FORMS.to_owned());
     }
-    let port = url.port().map(|port| format!(":{port}")).unwrap_or_default();
+    let port = url.port().map_or_default(|port| format!(":{port}"));
     let host = format!("{}{port}", url.host_str().ok_or(FORMS)?);
     let path = url.path().trim_start_matches('/');
     Ok((url.as_str().strip_suffix(path).ok_or(FORMS)?.to_owned(), path.to_owned(), host))

@@ -51,7 +51,7 @@ pub(super) async fn conversions(
         let output = check.in_bounded_memory().input(batch, 0).output().await?;
         // Take every third field, because each record of the output consists of path, attribute and value.
         let values: Vec<&[u8]> = output.split(|byte| *byte == 0).skip(2).step_by(3).collect();
-        all.extend(values.chunks_exact(CONVERTING.len()).map(|values| Conversion {
+        all.extend(values.as_chunks::<{ CONVERTING.len() }>().0.iter().map(|values| Conversion {
             values: values.iter().any(|value| *value != b"unspecified").then(|| blake3::hash(&values.join(&0))),
             is_lfs: values[0] == b"lfs",
         }));

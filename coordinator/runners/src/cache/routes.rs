@@ -199,7 +199,7 @@ fn block_ids(xml: &[u8]) -> Answer<Vec<Vec<u8>>> {
     let mut ids = Vec::new();
     loop {
         match reader.read_event().map_err(CacheError::refused)? {
-            Event::Text(id) => ids.push(id.to_vec()),
+            Event::Text(id) => ids.push(id.as_bytes().to_vec()),
             Event::Eof => return Ok(ids),
             _ => {}
         }

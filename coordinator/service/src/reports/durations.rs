@@ -54,7 +54,7 @@ impl Service {
         let mut lists = Lists::new(&self.blobs);
         for run in self.list_runs(filter, RUNS).await? {
             let Ok(Some(found)) = self.find(run.run).await else { continue };
-            let steps: Vec<StepView> = found.view().await.map(|view| view.steps).unwrap_or_default();
+            let steps: Vec<StepView> = found.view().await.map_or_default(|view| view.steps);
             let mut has_passed = BTreeMap::new();
             for step in &steps {
                 let Some(name) = wanted.get(&without_part(&step.step)) else { continue };

@@ -69,7 +69,7 @@ impl Columns {
 
     pub(super) fn line(&self, record: &Record, out: &mut String) {
         fn text(value: Option<impl ToString>) -> String {
-            value.map(|value| value.to_string()).unwrap_or_default()
+            value.map_or_default(|value| value.to_string())
         }
         let cells: [&str; 17] = [
             record.step.as_str(),

@@ -94,7 +94,7 @@ impl Service {
         }
         self.check_not_superseded(&found.summary, &names).await?;
         let approved: HashSet<_> = steps.iter().copied().collect();
-        let by = caller.holder().map(|holder| holder.name).unwrap_or_default();
+        let by = caller.holder().map_or_default(|holder| holder.name);
         let entry = Audited { action: Action::Approve, run: Some(run), subject: typed.to_owned() };
         self.audited(caller, entry, |reply| Request::Approve { run, steps, by, reply }).await?;
         Ok(found.view().await?.steps.into_iter().filter(|step| approved.contains(&step.execution)).collect())

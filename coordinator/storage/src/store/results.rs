@@ -125,7 +125,7 @@ impl RowCursor {
 
 impl fmt::Display for RowCursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let exec_ms = self.exec_ms.map(|ms| ms.to_string()).unwrap_or_default();
+        let exec_ms = self.exec_ms.map_or_default(|ms| ms.to_string());
         write!(f, "{}.{}.{exec_ms}.{}", self.id.number, self.id.repeat, self.key)
     }
 }

@@ -117,7 +117,7 @@ impl Record {
             out_of_memory: outcome == Some(&Outcome::OomKilled) || observed.is_some_and(|it| it.has_memory_kill()),
             ..Self::empty(of, id, key, fields)
         };
-        for (name, text) in view.outputs.map(|outputs| outputs.values).unwrap_or_default() {
+        for (name, text) in view.outputs.map_or_default(|outputs| outputs.values) {
             let Some(number) = number(&text) else {
                 record.values.insert(name, Value::String(text));
                 continue;

@@ -165,7 +165,7 @@ fn walk(accepts: impl Fn(&Path) -> bool + Send + Sync + 'static, obeys_git: bool
 
 fn tracked_files() -> Vec<String> {
     let listed = git_command(Path::new(".")).args(["ls-files", "-z", "--cached"]).output();
-    let listed = listed.map(|output| output.stdout).unwrap_or_default();
+    let listed = listed.map_or_default(|output| output.stdout);
     String::from_utf8_lossy(&listed).split_terminator('\0').map(str::to_owned).collect()
 }
 

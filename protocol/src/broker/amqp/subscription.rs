@@ -72,7 +72,7 @@ impl Subscription {
     }
 
     fn convert(&self, delivery: lapin::message::Delivery) -> Delivery {
-        let headers = delivery.properties.headers().as_ref().map(texts).unwrap_or_default();
+        let headers = delivery.properties.headers().as_ref().map_or_default(texts);
         let acker =
             AmqpAcker { acker: delivery.acker, session: Arc::clone(&self.session), _channel: self.channel.clone() };
         Delivery::new(Arc::clone(&self.queue), delivery.data, headers, delivery.redelivered, acker)

@@ -47,7 +47,7 @@ impl Store {
     pub(super) fn cursor(&self) -> io::Result<Cursor> {
         let _locked = self.lock()?;
         let about = if_there(fs::metadata(self.changes_file()))?;
-        Ok(about.map(|about| Cursor { inode: about.ino(), offset: about.len() }).unwrap_or_default())
+        Ok(about.map_or_default(|about| Cursor { inode: about.ino(), offset: about.len() }))
     }
 
     /// Returns `None` if changes have been missed.

@@ -133,7 +133,7 @@ impl Holder {
 
     /// The ids of the store's layers below the upper directory, lowest first.
     pub(in crate::overlay) fn layers_below(&self) -> io::Result<Vec<String>> {
-        Ok(read::<Stack>(&self.path("below"))?.map(|below| below.layers).unwrap_or_default())
+        Ok(read::<Stack>(&self.path("below"))?.map_or_default(|below| below.layers))
     }
 
     /// Copies the upper directory by a [`Dump`], and returns the copy's path.

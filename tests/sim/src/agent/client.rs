@@ -129,7 +129,7 @@ impl<T: Transport> Client<T> {
         let mut earlier = Vec::<Heard>::new();
         loop {
             let response = self.transport.send(&request).await;
-            let heard = response.map(|(status, body)| Heard::of(status, &body)).unwrap_or_default();
+            let heard = response.map_or_default(|(status, body)| Heard::of(status, &body));
             self.reconnects += u64::from(heard.has_started && !earlier.is_empty());
             let message = heard.error["message"].as_str().unwrap_or_default();
             match heard.exit {

@@ -27,7 +27,7 @@ pub struct Files {
 impl Files {
     /// The files of the image that this host has built, or of the registry's.
     pub fn of_image(built_by: Option<&str>) -> Self {
-        Self { host: built_by.map(|host| format!("image @{host}\n")).unwrap_or_default(), ..Self::default() }
+        Self { host: built_by.map_or_default(|host| format!("image @{host}\n")), ..Self::default() }
     }
 
     /// The files after an attempt of a step.

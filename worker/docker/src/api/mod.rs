@@ -23,7 +23,8 @@ use std::time::Duration;
 use bollard::errors::Error as ClientError;
 use bollard::models::{ContainerInspectResponse, ContainerSummary, ImageInspect, SystemInfo, Volume};
 use bollard::query_parameters::{
-    ListContainersOptionsBuilder, ListVolumesOptionsBuilder, RemoveVolumeOptions, TagImageOptionsBuilder,
+    InspectImageOptions, ListContainersOptionsBuilder, ListVolumesOptionsBuilder, RemoveVolumeOptions,
+    TagImageOptionsBuilder,
 };
 use longshore_engine::EngineError;
 use longshore_protocol::WorkerId;
@@ -190,7 +191,10 @@ impl Api {
 
     /// Inspects the image that has exactly this name.
     pub(crate) async fn inspect_exactly(&self, reference: &str) -> Result<Option<ImageInspect>, EngineError> {
-        match self.limited("inspect image", QUESTION, self.client.inspect_image(reference)).await {
+        match self
+            .limited("inspect image", QUESTION, self.client.inspect_image(reference, None::<InspectImageOptions>))
+            .await
+        {
             Ok(image) => Ok(Some(image)),
             Err(EngineError::Refused { status: 404, .. }) => Ok(None),
             Err(error) if errors::is_being_removed(&error) => Ok(None),

@@ -6,6 +6,7 @@ use std::pin::pin;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use bollard::query_parameters::ExportImageOptions;
 use futures_util::TryStreamExt as _;
 use longshore_engine::EngineError;
 use longshore_protocol::features::Build;
@@ -53,7 +54,7 @@ pub(super) async fn send(api: &Api, path: String, tar: File, lines: &mpsc::Sende
         request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/x-tar"));
         request.map(|empty| body.lock().take().unwrap_or(empty))
     });
-    let mut answer = pin!(client.export_image("replaced"));
+    let mut answer = pin!(client.export_image("replaced", None::<ExportImageOptions>));
     let mut unread = Vec::new();
     let mut progress = Progress::default();
     while let Some(chunk) = answer.try_next().await.map_err(|error| api.error("build", error))? {

@@ -33,7 +33,7 @@ pub(crate) async fn start_attached<T, Attaching: Future<Output = Result<T, Engin
                 tracing::warn!(container, %error, "the Engine stalled before the container ran; starting it again");
                 tries += 1;
             }
-            started => return started.map(|()| streams),
+            started => return started.map(|_| streams),
         }
     }
 }

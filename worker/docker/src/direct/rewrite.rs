@@ -250,7 +250,7 @@ mod tests {
         let mut archive = Archive::new(image.tar.as_slice());
         let entries = archive.entries().unwrap().map(Result::unwrap).map(|entry| {
             assert_eq!((entry.header().uid().unwrap(), entry.header().gid().unwrap()), (7, 8));
-            let link = entry.link_name().unwrap().map(|link| link.display().to_string()).unwrap_or_default();
+            let link = entry.link_name().unwrap().map_or_default(|link| link.display().to_string());
             (entry.path().unwrap().display().to_string(), link)
         });
         Ok(entries.collect())

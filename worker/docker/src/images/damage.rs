@@ -2,6 +2,7 @@
 
 use std::pin::pin;
 
+use bollard::query_parameters::ExportImageOptions;
 use futures_util::StreamExt as _;
 use longshore_engine::EngineError;
 
@@ -17,7 +18,7 @@ pub(super) async fn lacks_blobs(api: &Api, image: &str) -> Result<bool, EngineEr
     let image = image.to_owned();
     // A task reads the archive to its end, because Engine 26 keeps the blobs of an interrupted save for ever.
     let read = tokio::spawn(async move {
-        let mut pieces = pin!(api.client().export_image(&image));
+        let mut pieces = pin!(api.client().export_image(&image, None::<ExportImageOptions>));
         let mut archive = Vec::new();
         while let Some(piece) = api.limited("save", QUESTION, async { pieces.next().await.transpose() }).await? {
             if archive.len() < MANIFESTS_BYTES_MAX {

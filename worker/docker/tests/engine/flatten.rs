@@ -97,11 +97,11 @@ impl Bench {
     }
 
     async fn depth(&self, image: &str) -> usize {
-        self.client.inspect_image(image).await.unwrap().root_fs.unwrap().layers.unwrap().len()
+        self.client.inspect_image(image, crate::NO_OPTIONS).await.unwrap().root_fs.unwrap().layers.unwrap().len()
     }
 
     async fn config(&self, image: &str) -> ImageConfig {
-        let mut config = self.client.inspect_image(image).await.unwrap().config.unwrap();
+        let mut config = self.client.inspect_image(image, crate::NO_OPTIONS).await.unwrap().config.unwrap();
         // Sort the volumes and ports, because the Engine returns them in any order.
         for set in [&mut config.volumes, &mut config.exposed_ports] {
             set.as_mut().unwrap().sort_unstable();

@@ -8,3 +8,6 @@ mod contract;
 mod flatten;
 mod namespaces;
 mod supervised;
+
+/// For bollard's `inspect_image`, which cannot infer the type of a plain `None`.
+const NO_OPTIONS: Option<bollard::query_parameters::InspectImageOptions> = None;

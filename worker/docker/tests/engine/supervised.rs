@@ -212,7 +212,7 @@ async fn an_image_needs_neither_a_shell_nor_a_libc() {
 #[tokio::test]
 async fn a_step_gets_the_images_user_directory_and_environment() {
     let rig = Rig::new().await;
-    let image = rig.docker.inspect_image(CONFIGURED).await.unwrap().config.unwrap();
+    let image = rig.docker.inspect_image(CONFIGURED, crate::NO_OPTIONS).await.unwrap().config.unwrap();
     let name = rig.create(CONFIGURED).await;
     let ran = rig.run(&name, &sh("id -un; pwd; grep CapEff /proc/self/status; env")).await;
     let text = ran.text();

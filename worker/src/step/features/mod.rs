@@ -74,7 +74,7 @@ pub(super) fn command_of<E: Engine>(context: &Context<E>, task: &Task) -> Comman
     };
     let secrets = task.secrets.clone();
     let unmounted = spec.features.unmounted.clone();
-    let devices = task.room.as_ref().map(|room| room.devices.clone()).unwrap_or_default();
+    let devices = task.room.as_ref().map_or_default(|room| room.devices.clone());
     let command = CommandSpec {
         provided: Provided {
             secrets,

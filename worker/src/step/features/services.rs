@@ -184,7 +184,7 @@ pub(super) async fn note_ends(task: &mut Task, found: Vec<Found>) -> Vec<Log> {
             let service = task.job.spec.features.services.iter().find(|service| service.name == name);
             // The containers in a step's Engine are part of its command.
             task.observed.limits.extend(service.filter(|it| it.docker).and_then(memory_limit));
-            let how = service.map(|service| describe(exit, service)).unwrap_or_default();
+            let how = service.map_or_default(|service| describe(exit, service));
             task.note(&format!("the service `{name}` {how} before the step's end")).await;
             if let Some(log) = &log {
                 note_last_lines(task, log).await;

@@ -211,7 +211,7 @@ impl TestCore {
 
     /// The step's outcome as it is displayed to users. Empty until the step has settled.
     pub(crate) fn outcome_text(&self, run: RunId, step: &str) -> String {
-        self.outcome(run, step).map(|outcome| outcome.to_string()).unwrap_or_default()
+        self.outcome(run, step).map_or_default(|outcome| outcome.to_string())
     }
 
     pub(crate) fn run_outcome(&self, run: RunId) -> Option<RunOutcome> {

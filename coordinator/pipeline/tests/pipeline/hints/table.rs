@@ -14,7 +14,7 @@ type Case = (&'static str, &'static str, &'static str);
 fn follow(cases: &[Case], read: impl Fn(&str) -> Result<(), PipelineErrors>) {
     let mut failures = Vec::new();
     for (wrong, hint, corrected) in cases {
-        let said = read(wrong).err().map(|errors| format!("{errors:#}")).unwrap_or_default();
+        let said = read(wrong).err().map_or_default(|errors| format!("{errors:#}"));
         if said.lines().count() != 1 || !said.contains(hint) {
             failures.push(format!("{wrong}\n  should get: {hint}\n  but gets: {said}"));
         }

@@ -67,7 +67,7 @@ impl World {
     /// The message of the repository's note on a topic, or an empty text.
     async fn note(&self, repository: &Repository, topic: Topic) -> String {
         let notes = self.view(repository).await.notes;
-        notes.into_iter().find(|note| note.topic == topic).map(|note| note.message).unwrap_or_default()
+        notes.into_iter().find(|note| note.topic == topic).map_or_default(|note| note.message)
     }
 
     /// Sends a signed delivery, and returns the status of the response.

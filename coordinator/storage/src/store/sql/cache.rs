@@ -28,7 +28,7 @@ impl SqlStore {
         after: Option<&CacheKey>,
         limit: u32,
     ) -> Result<Vec<CacheRecord>, StoreError> {
-        let mut after = after.map(ToString::to_string).unwrap_or_default();
+        let mut after = after.map_or_default(ToString::to_string);
         loop {
             let query = sqlx::query_as("SELECT key, record FROM cache WHERE pushed AND key > $1 ORDER BY key LIMIT $2");
             let rows: Vec<(String, String)> =

@@ -82,7 +82,7 @@ async fn twenty_requests_for_an_image_make_one_pull() {
     let replaced = HostCache::pulled(&reference, ImageHash::of(b"what the name stood for before"));
     for (image, stays) in [(replaced, true), (pulled, false)] {
         assert!(bench.engine.remove_host_cache(&image).await.unwrap());
-        assert_eq!(client.inspect_image(&reference).await.is_ok(), stays);
+        assert_eq!(client.inspect_image(&reference, crate::NO_OPTIONS).await.is_ok(), stays);
     }
     bench.clean().await;
 }
@@ -103,7 +103,7 @@ async fn a_missing_tag_is_reported_with_the_reason() {
 }
 
 async fn config_of(image: &str) -> ImageConfig {
-    behind().await.inspect_image(image).await.unwrap().config.unwrap()
+    behind().await.inspect_image(image, crate::NO_OPTIONS).await.unwrap().config.unwrap()
 }
 
 #[tokio::test]
@@ -373,9 +373,9 @@ async fn a_removed_snapshot_leaves_no_image_behind() {
         let spec = bench.spec_on(snapshot.as_str(), "cat /file");
         bench.create(&spec).await;
         let client = behind().await;
-        let id = client.inspect_image(snapshot.as_str()).await.unwrap().id.unwrap();
+        let id = client.inspect_image(snapshot.as_str(), crate::NO_OPTIONS).await.unwrap().id.unwrap();
         bench.engine.remove_snapshot(&snapshot).await.unwrap();
-        client.inspect_image(&id).await.unwrap();
+        client.inspect_image(&id, crate::NO_OPTIONS).await.unwrap();
         // A child snapshot also keeps the removed snapshot's image in use.
         let child = bench.snapshot();
         bench.engine.commit(&spec.name, &child).await.unwrap();
@@ -392,7 +392,7 @@ async fn a_snapshot_that_a_stopped_worker_removed_goes_when_the_worker_that_used
     let remover = bench().await;
     let user = bench().await;
     let snapshot = remover.committed("echo kept > /file").await;
-    let id = behind().await.inspect_image(snapshot.as_str()).await.unwrap().id.unwrap();
+    let id = behind().await.inspect_image(snapshot.as_str(), crate::NO_OPTIONS).await.unwrap().id.unwrap();
     // The worker lists removed snapshots when it first removes a container, and then not again for a minute.
     let first = user.spec("true");
     user.create(&first).await;
@@ -400,7 +400,7 @@ async fn a_snapshot_that_a_stopped_worker_removed_goes_when_the_worker_that_used
     user.create(&user.spec_on(snapshot.as_str(), "true")).await;
 
     remover.clean().await;
-    behind().await.inspect_image(&id).await.unwrap();
+    behind().await.inspect_image(&id, crate::NO_OPTIONS).await.unwrap();
     user.clean().await;
     until_gone(&id).await;
 }
@@ -409,7 +409,7 @@ async fn a_snapshot_that_a_stopped_worker_removed_goes_when_the_worker_that_used
 /// image.
 async fn until_gone(image_id: &str) {
     let client = behind().await;
-    let is_gone = || async { client.inspect_image(image_id).await.is_err() };
+    let is_gone = || async { client.inspect_image(image_id, crate::NO_OPTIONS).await.is_err() };
     assert!(poll(Duration::from_millis(50), is_gone).await, "the image is not removed");
 }
 

@@ -167,7 +167,7 @@ async fn a_build_ends_at_its_target_and_needs_no_image_of_a_later_stage() {
 async fn a_build_pulls_the_image_that_it_begins_with() {
     let bench = supervised().await;
     let base = pushed().await;
-    assert!(behind().await.inspect_image(&base).await.is_err());
+    assert!(behind().await.inspect_image(&base, crate::NO_OPTIONS).await.is_err());
     let dockerfile = format!("FROM {base}\nRUN echo {} > /built\n", bench.duty.worker);
     let image = host_caches::build(&bench, &host_caches::description(), &dockerfile).await.0.unwrap();
     assert_eq!(bench.run(&bench.spec_on(&image.id.0, "cat /built")).await.text().trim(), bench.duty.worker.as_str());

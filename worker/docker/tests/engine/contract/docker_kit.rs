@@ -95,7 +95,7 @@ async fn build(files: Paths, volumes: Volumes) -> String {
     let reference = format!("longshore-test/built:{}", &blake3::hash(&tar).to_hex()[..32]);
     let _alone = tokio::task::spawn_blocking(|| lock("built-images")).await.unwrap();
     let docker = behind().await;
-    if docker.inspect_image(&reference).await.is_err() {
+    if docker.inspect_image(&reference, crate::NO_OPTIONS).await.is_err() {
         // The classic builder's cache reads every child of the base image, and fails if another test removes one
         // meanwhile.
         let options = BuildImageOptionsBuilder::new().t(&reference).nocache(true).build();

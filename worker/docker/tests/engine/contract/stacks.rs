@@ -2,6 +2,7 @@
 
 use std::io::Cursor;
 
+use bollard::query_parameters::ExportImageOptions;
 use bollard::query_parameters::RemoveContainerOptions;
 use futures_util::TryStreamExt as _;
 use longshore_engine::prelude::*;
@@ -50,7 +51,7 @@ async fn output_on(bench: &Bench, id: &SnapshotId, script: &str) -> String {
 
 /// Whether plain Docker finds the snapshot by its name, and can save it.
 async fn is_ordinary(id: &SnapshotId) -> bool {
-    behind().await.export_image(id.as_str()).try_for_each(async |_| Ok(())).await.is_ok()
+    behind().await.export_image(id.as_str(), None::<ExportImageOptions>).try_for_each(async |_| Ok(())).await.is_ok()
 }
 
 async fn children_get_the_files_before_and_after_they_are_copied(bench: Bench) {
@@ -238,12 +239,12 @@ async fn a_stack_keeps_its_image_until_it_is_removed() {
     let base = bench.snapshot();
     bench.engine.commit(&parent.name, &base).await.unwrap();
     let docker = behind().await;
-    let image = docker.inspect_image(base.as_str()).await.unwrap().id.unwrap();
+    let image = docker.inspect_image(base.as_str(), crate::NO_OPTIONS).await.unwrap().id.unwrap();
     let (id, _) = sealed(&bench, base.as_str(), "true", SnapshotWay::OwnLayer).await;
     bench.engine.remove_snapshot(&base).await.unwrap();
     assert_eq!(output_on(&bench, &id, "wc -c < /unique").await, "16\n");
     bench.clean().await;
-    assert!(docker.inspect_image(&image).await.is_err());
+    assert!(docker.inspect_image(&image, crate::NO_OPTIONS).await.is_err());
 }
 
 #[tokio::test]
