@@ -19,7 +19,7 @@ defaults:
 
 steps:
   - name: lint
-    image: rust:1-bookworm
+    image: {build: .longshore}
     caches: [{path: /usr/local/cargo/registry}]
     run: make lint
 
@@ -49,9 +49,10 @@ steps:
     # A step is never privileged, so the suite runs in a container of that Engine. Its own Engines keep their layers
     # in the volume, since overlay2 does not work on overlay2.
     run: |
+      docker build --tag toolchains .longshore
       docker create --name suite --privileged --init --volume /src/target --workdir /src \
         --env CARGO_INCREMENTAL --env CARGO_PROFILE_DEV_DEBUG \
-        --env PYTEST_ADDOPTS=--junitxml=/src/target/pytest.xml rust:1-bookworm make $SUITE
+        --env PYTEST_ADDOPTS=--junitxml=/src/target/pytest.xml toolchains make $SUITE
       docker cp . suite:/src
       docker start --attach suite || status=$?
       mkdir reports

@@ -11,11 +11,11 @@ parameters:
   registry: {description: "HOST:PORT of a local registry, as containers reach it"}
   repository: {default: pg8000}
   user: {default: ci, description: the user at that registry}
-  base: {default: "python:3.11-slim", description: what the published image is built on}
+  base: {default: "python:3.15-slim", description: what the published image is built on}
   pip_options: {default: "", description: "such as --index-url URL"}
   datestyle: {default: ISO, description: a setting of Postgres}
 defaults:
-  image: python:3.11-slim
+  image: python:3.15-slim
   workdir: /work
   timeout: 10m
 steps:

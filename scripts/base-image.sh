@@ -5,7 +5,7 @@
 #   base-image.sh debian-cc [TAG]   Debian bookworm with gcc and make;
 #                                   default longshore-demo/debian-cc:bookworm
 #   base-image.sh debian-cc-files   only downloads for that, so that it can be made without a network
-#   base-image.sh python [TAG]      this machine's Python with pip; default python:3.11-slim
+#   base-image.sh python [TAG]      this machine's Python with pip; default python:3.15-slim
 #   base-image.sh postgres [TAG]    this machine's Postgres; default postgres:15
 #   base-image.sh crane [TAG]       this machine's crane; default alpine/crane:latest
 #   base-image.sh docker [TAG]      this machine's Docker Engine and client; default docker:dind
@@ -152,7 +152,7 @@ case ${1:-} in
         ;;
     debian-cc) debian_cc "${2:-longshore-demo/debian-cc:bookworm}" ;;
     debian-cc-files) debian_files ;;
-    python) host_image python "${2:-python:3.11-slim}" 'CMD ["python"]' ;;
+    python) host_image python "${2:-python:3.15-slim}" 'CMD ["python"]' ;;
     # Set STOPSIGNAL only if a tag is given, because Docker Engine 20.10 refuses it in an import. Only the Compose test
     # gives a tag, and only that test stops the server.
     postgres)

@@ -116,8 +116,8 @@ check_the_rest() {
     biome ci --error-on-warnings
     ruff check --quiet
     ruff format --check --quiet
-    # Installing Harbor takes minutes and a newer Python, so mypy only reads its sources.
-    MYPYPATH=$cache/sandboxes-harbor-sources mypy --python-version 3.12 --native-parser --follow-imports silent \
+    # Installing Harbor takes minutes, so mypy only reads its sources.
+    MYPYPATH=$cache/sandboxes-harbor-sources mypy --native-parser --follow-imports silent \
         integrations/python/longshore integrations/inspect/longshore_inspect
     mypy --ignore-missing-imports --scripts-are-modules templates/code-interpreter/*.py tests/run tests/mutants
     cargo deny --color never check --hide-inclusion-graph bans licenses sources

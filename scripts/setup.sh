@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Installs what a profile needs and this machine lacks. Says what it installs first. Starts no service.
+# The languages' toolchains must be there: CONTRIBUTING.md has their versions.
 #
 #   setup.sh demo    an engine, a broker, and what builds a base image
 #   setup.sh test    what demo needs, an image registry, postgres, pgbouncer, cargo-nextest, and the tasks of human-eval
@@ -20,13 +21,13 @@
 #                    what demo needs, what the image `base` is made of, and the Python packages of tests/sandboxes
 #   setup.sh harnesses
 #                    Inspect and Harbor with our providers, inspect-evals, Docker of Debian sid, and E2B's SDK for
-#                    JavaScript. Needs Node 20, and Python 3.12 or micromamba
+#                    JavaScript
 #   setup.sh interpreter, setup.sh oldest-sdk
 #                    what sandboxes needs, and E2B's code interpreter or its oldest supported SDK
 #   setup.sh python  the Python that runs tests/run
 #   setup.sh forge   what demo needs, postgres, Chromium, Gitea, what GitHub has published, and the Python packages of
 #                    tests/forge. Needs gitea in the PATH, or micromamba
-#   setup.sh runners what forge needs, Gitea's runner, and the action of tests/runners. Needs Go 1.21 or newer
+#   setup.sh runners what forge needs, Gitea's runner, and the action of tests/runners
 #   setup.sh github-runner
 #                    GitHub's runner and the Docker of Debian sid, for the long form of tests/runners. Needs micromamba
 #   setup.sh scores  what demo needs, git, and the Python packages of tests/scores
@@ -66,12 +67,11 @@ cargo_deny_built_version=0.19.0 # of conda-forge
 nextest_version=0.9.132
 cargo_deb_version=3.8.0
 cargo_mutants_version=27.1.0
-axe_version=4.14.1
-biome_version=2.6.11
+axe_version=4.14.2
+biome_version=2.6.13
 ruff_version=0.17.8
-moto_version=5.2.5
-crane_version=v0.15.2 # Debian 12's Go can build it
-crane_built_version=0.21.6 # of conda-forge
+moto_version=5.2.7
+crane_version=0.21.6
 pg8000_version=1.31.8 # as in examples/ci.yaml
 human_eval_version=1.0.3 # as in examples/batch/fetch.py
 docker_sdk_tests_version=7.0.0
@@ -81,9 +81,7 @@ gitea_runner_version=v1.0.9-0.20260731160927-34bfa1915022
 github_runner_version=2.324
 kubernetes_version=1.34.3
 etcd_version=3.4.16
-helm_version=v3.19.0
-# The newest helm version that Go before 1.21 can build. Debian 12 has such a Go, which cannot download a toolchain.
-helm_version_old_go=v3.11.3
+helm_version=3.19.0
 
 # ---- what is missing -------------------------------------------------------------
 
@@ -133,7 +131,6 @@ END
     fi
     if [ "$1" = security ]; then cat <<'END'
 ls /usr/share/maven | maven
-have go             | golang-go
 have dropbearkey    | dropbear-bin
 have wget           | wget
 ls /usr/lib/python3/dist-packages/aiohttp | python3-aiohttp
@@ -287,21 +284,13 @@ install_rust_components() {
     done
 }
 
-# Since 1.21, Go downloads the toolchain that a module needs.
-helm_for_go() {
-    local version
-    version=$(go env GOVERSION)
-    version=${version#go1.}
-    if [ "${version%%.*}" -ge 21 ]; then echo "$helm_version"; else echo "$helm_version_old_go"; fi
-}
-
 # See docs/internals/decisions/dependencies.md for how helm is obtained.
 install_helm() {
     if have helm || [ -x "$cache/bin/helm" ]; then return; fi
-    if from_conda kubernetes-helm "${helm_version#v}" helm; then return; fi
-    have go || install_packages golang-go
-    say "building helm $(helm_for_go) into $cache/bin (some minutes)"
-    GOBIN=$cache/bin GOFLAGS=-trimpath go install "helm.sh/helm/v3/cmd/helm@$(helm_for_go)"
+    if from_conda kubernetes-helm "$helm_version" helm; then return; fi
+    have go || die "needs Go, to build helm"
+    say "building helm $helm_version into $cache/bin (some minutes)"
+    GOBIN=$cache/bin GOFLAGS=-trimpath go install "helm.sh/helm/v3/cmd/helm@v$helm_version"
 }
 
 # Debian has no Kubernetes API server, and `go install` cannot build one.
@@ -349,7 +338,7 @@ bundle_action() {
     local dir=$cache/action source=$root/tests/runners/action.cjs
     if cmp -s "$source" "$dir/wanted"; then return; fi
     say "bundling $source with @actions/* from npm into $dir"
-    npm install --silent --no-audit --no-fund --prefix "$dir" @actions/{core@1.11.1,cache@4.0.3,artifact@1.1.2} esbuild@0.25.5
+    npm install --silent --no-audit --no-fund --prefix "$dir" @actions/{core@1.11.1,cache@4.0.3,artifact@1.1.2} esbuild@0.28.2
     NODE_PATH=$dir/node_modules "$dir/node_modules/.bin/esbuild" "$source" --bundle --platform=node --log-level=error --outfile="$dir/index.js"
     cp "$source" "$dir/wanted"
 }
@@ -390,11 +379,11 @@ download_surefire() {
 }
 
 install_crane() {
-    if have crane || from_conda crane "$crane_built_version" crane; then return; fi
-    have go || install_packages golang-go
+    if have crane || from_conda crane "$crane_version" crane; then return; fi
+    have go || die "needs Go, to build crane"
     say "building crane $crane_version into $cache/bin (a minute)"
     GOBIN=$cache/bin GOFLAGS=-trimpath CGO_ENABLED=0 \
-        go install "github.com/google/go-containerregistry/cmd/crane@$crane_version"
+        go install "github.com/google/go-containerregistry/cmd/crane@v$crane_version"
 }
 
 # Not moto[server], which brings the dependencies of every other AWS service.
@@ -483,7 +472,7 @@ install_human_eval() (
 # install_python_packages GROUP: a dependency group of tests/pyproject.toml.
 install_python_packages() (
     take_turn "python-$1"
-    "${python:-python3}" -B "$root/tests/harness/environments.py" "$1"
+    python3 -B "$root/tests/harness/environments.py" "$1"
 )
 
 # What the demo would download, for a guest that has no network.
@@ -520,24 +509,9 @@ install_integration() {
         "$root/integrations/$1"
 }
 
-# Harbor needs a newer Python than Debian 12 has.
-install_harbor() {
-    local python
-    for python in python3 python3.1{2,3,4} "$cache/python-3.12/bin/python3"; do
-        if "$python" -c 'import sys; sys.exit(sys.version_info < (3, 12))' 2>/dev/null; then break; fi
-    done
-    if ! have "$python"; then
-        have micromamba || die "Harbor needs Python 3.12: install it, or micromamba"
-        say "installing Python 3.12 from conda-forge into $cache/python-3.12"
-        micromamba create --quiet --yes --prefix "$cache/python-3.12" --channel conda-forge python=3.12
-    fi
-    install_python_packages sandboxes-harbor
-}
-
 install_javascript_sdk() {
-    local dir=$cache/sandboxes-javascript version=2.62.1
+    local dir=$cache/sandboxes-javascript version=2.68.0
     if grep -qs "\"version\": \"$version\"" "$dir/node_modules/e2b/package.json"; then return; fi
-    have npm || die "E2B's SDK for JavaScript needs Node 20 and npm"
     say "installing e2b $version from npm into $dir"
     npm install --silent --no-audit --no-fund --prefix "$dir" "e2b@$version"
 }
@@ -586,7 +560,7 @@ case ${1:-} in
         if [ "$1" = kernel ]; then "$root/scripts/guest-disk.sh"; fi
         ;;
     harnesses)
-        install_harbor
+        install_python_packages sandboxes-harbor
         install_javascript_sdk
         install_python_packages sandboxes-inspect
         install_python_sources inspect-evals
@@ -610,8 +584,7 @@ case ${1:-} in
     runners)
         "$root/scripts/setup.sh" forge
         # shellcheck disable=SC2046
-        install_packages $(printf '%s\n' 'have go | golang-go' 'have sudo | sudo' 'have zstd | zstd' \
-            'have docker-registry | docker-registry' | missing_packages)
+        install_packages $(printf '%s\n' 'have sudo | sudo' 'have zstd | zstd' 'have docker-registry | docker-registry' | missing_packages)
         install_gitea_runner
         bundle_action
         ;;

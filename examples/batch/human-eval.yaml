@@ -15,7 +15,7 @@ defaults:
 steps:
   # Runs once. Install here what all rows need.
   - name: prepare
-    image: python:3.11-slim
+    image: python:3.15-slim
     sources:
       - {path: eval, target: /eval}
       - {path: data/model, target: /model}

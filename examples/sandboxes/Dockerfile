@@ -1,7 +1,7 @@
 # An image for the template `base`, with what E2B's clients take for granted:
 #   docker build -t sandbox-base examples/sandboxes
 #   longshore up --sandbox-image sandbox-base
-FROM python:3.11-slim
+FROM python:3.15-slim
 RUN apt-get update \
     && apt-get install --yes --no-install-recommends ca-certificates curl git procps sudo \
     && rm -rf /var/lib/apt/lists/* \

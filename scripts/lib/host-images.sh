@@ -19,7 +19,7 @@ copy_libraries() {
     # ldd fails for scripts and static programs. It also reports some programs as static although they need the dynamic
     # loader, so /bin/sh is included to get the loader.
     { find -H /bin/sh "$to" -type f \( -perm -u+x -o -name '*.so' \) -exec ldd {} + 2>/dev/null || true; } |
-        sed -n 's|^\t\(.* => \)\?\(/[^ ]*\) (0x.*|\2|p' | sort -u >"$to.libraries"
+        sed -n 's|^\t\(.* => \)\?\(/[^ ]*\) (0x.*|\2|p' | awk -v own="$to/" 'index($0, own) != 1' | sort -u >"$to.libraries"
     while read -r library; do install -D "$library" "$to$library"; done <"$to.libraries"
 }
 
@@ -28,7 +28,28 @@ script() {
     { echo '#!/bin/sh -e'; cat; } | install -D /dev/stdin "$1/usr/local/bin/$2"
 }
 
+# This machine's Python in /usr/local, as in the official image. It can import the packages of the tests' environments.
 python_rootfs() {
+    local to=$1 prefix python
+    read -r prefix python < <(python3 -c 'import sys; print(sys.base_prefix, "python%d.%d" % sys.version_info[:2])')
+    if [ "$prefix" = /usr ]; then debian_python "$to"; return; fi
+    mkdir -p "$to"/usr/local/{bin,lib}
+    strip -o "$to/usr/local/bin/$python" "$prefix/bin/$python"
+    tar -C "$prefix/lib" --exclude="$python"/{test,site-packages,idlelib,config-3.\*} --exclude={_tkinter,_test}'*.so' \
+        -cf - "$python" | tar -C "$to/usr/local/lib" -xf -
+    # Such a build brings libraries of its own, and looks for them beside itself.
+    ldd "$prefix/bin/$python" "$prefix/lib/$python"/lib-dynload/*.so | awk -v own="$prefix/" 'index($3, own) == 1 { print $3 }' |
+        grep -vE '/lib(tcl|tk)' | sort -u | xargs -r install -t "$to/usr/local/lib"
+    copy "$to" /usr/share/zoneinfo
+    ln -s "/usr/local/bin/$python" "$to/usr/local/bin/python"
+    ln -s "/usr/local/bin/$python" "$to/usr/local/bin/python3"
+    ln -s "/usr/local/bin/$python" "$to/usr/bin/python3"
+    python3 -m zipfile -e "$prefix/lib/$python"/ensurepip/_bundled/pip-*.whl "$to/usr/local/lib/$python/site-packages"
+    script "$to" pip <<<'exec python -m pip "$@"'
+}
+
+# Debian's Python, for the images that hold Debian's packages for it, or projects that are locked to it.
+debian_python() {
     local to=$1 python
     python=$(basename "$(realpath /usr/bin/python3)")
     compgen -G '/usr/share/python-wheels/pip-*.whl' >/dev/null || die "no pip: scripts/setup.sh fleet installs it"
@@ -94,7 +115,7 @@ END
 docker_clients_rootfs() {
     local to=$1
     python_rootfs "$to"
-    cp -r "$cache"/docker-clients/lib/python*/site-packages/* "$to"/usr/local/lib/python*/dist-packages
+    cp -r "$cache"/docker-clients/lib/python*/site-packages/* "$to"/usr/local/lib/python*/*-packages
     install -D -t "$to/usr/local/bin" "$cache/docker-sid/docker"
     install -D -t "$to/usr/libexec/docker/cli-plugins" "$cache"/docker-plugins/*
 }
@@ -119,7 +140,7 @@ debian_tools() {
 
 c_compiler() {
     local major triple
-    major=$(gcc -dumpversion) triple=$(gcc -dumpmachine)
+    major=$(/usr/bin/gcc -dumpversion) triple=$(/usr/bin/gcc -dumpmachine)
     # shellcheck disable=SC2046  # newer Debians have more of these packages
     copy_packages "$1" make libc6 lib{c6,crypt}-dev libgcc-{s1,"$major-dev"} linux-libc-dev binutils{,-"${triple/_/-}"} \
         $(dpkg-query --show --showformat '${db:Status-Status} ${Package}\n' {gcc,cpp}{,"-$major"}{,"-${triple/_/-}"} \
@@ -128,7 +149,7 @@ c_compiler() {
 }
 
 with_python_rootfs() {
-    python_rootfs "$1"
+    debian_python "$1"
     compile_pip "$1"
     debian_tools "$1"
     c_compiler "$1"
@@ -297,7 +318,7 @@ END
 # Adds the tools that download packages, and sudo for the user `dev`.
 package_tools() {
     local to=$1
-    python_rootfs "$to"
+    debian_python "$to"
     node_rootfs "$to"
     copy "$to" /usr/bin/{curl,git,apt-get,dpkg} /usr/lib/git-core/git-remote-http{,s} /usr/lib/apt/methods /usr/share/dpkg
     install -D "$(rustup which cargo 2>/dev/null || command -v cargo)" "$to/usr/bin/cargo"

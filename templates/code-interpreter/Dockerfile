@@ -1,5 +1,5 @@
 # The files of the template `code-interpreter-v1`. build.py builds it, and adds the command that starts the server.
-FROM python:3.11
+FROM python:3.15
 ENV PIP_DISABLE_PIP_VERSION_CHECK=1
 COPY requirements.txt /opt/code-interpreter/
 RUN pip install --no-cache-dir --requirement /opt/code-interpreter/requirements.txt

@@ -46,24 +46,24 @@ class Node:
         self.hosts = home / "hosts"
         self.hosts.write_text("")
 
-    def start_coordinators(self) -> list["Pod"]:
+    def start_coordinators(self) -> list[Pod]:
         pods = [self.add(self.coordinators, str(n)) for n in range(self.coordinators["spec"]["replicas"])]
         self.hosts.write_text("".join(f"{pod.address} {name}\n" for pod in pods for name in self.dns_names(pod)))
         return [pod.start() for pod in pods]
 
-    def start_worker(self, pool: str = "default") -> "Pod":
+    def start_worker(self, pool: str = "default") -> Pod:
         [workload] = [it for it in self.rendering.with_pods() if selects({"longshore/pool": pool}, it)]
         return self.add(workload, str(len(self.pods))).start()
 
-    def helm_test(self) -> "Pod":
+    def helm_test(self) -> Pod:
         return self.add(self.rendering.one("Pod"), str(len(self.pods))).start()
 
-    def add(self, workload: dict, suffix: str) -> "Pod":
+    def add(self, workload: dict, suffix: str) -> Pod:
         name = f"{workload['metadata']['name']}-{suffix}"
         self.pods.append(Pod(self, workload, name, f"{self.network}.{len(self.pods) + 1}"))
         return self.pods[-1]
 
-    def dns_names(self, pod: "Pod") -> list[str]:
+    def dns_names(self, pod: Pod) -> list[str]:
         services = [it for it in self.rendering.all("Service") if selects(it["spec"]["selector"], pod.workload)]
         names = [it["metadata"]["name"] for it in services if it["spec"].get("clusterIP") != "None"]
         headless = {it["metadata"]["name"] for it in services} - set(names)
@@ -91,7 +91,7 @@ class Pod:
         self.home, self.id, self.process = node.home / name, uuid.uuid4().hex, None
         self.runc = ["runc", "--root", self.home / "runc"]
 
-    def start(self) -> "Pod":
+    def start(self) -> Pod:
         make_image(self.home / "root")
         (self.home / "config.json").write_text(json.dumps(self.runtime_config()))
         with (self.home / "log").open("w") as log:
@@ -113,7 +113,7 @@ class Pod:
         except requests.ConnectionError:
             return False
 
-    def ready(self) -> "Pod":
+    def ready(self) -> Pod:
         until("the pod has started", lambda: self.probe("startup"))
         until("the pod is ready", lambda: self.probe("readiness"))
         assert self.probe("liveness")

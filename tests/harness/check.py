@@ -141,7 +141,7 @@ class Coordinator:
             for step in view["steps"][:STEPS_MAX]:
                 for own in [step, *self.rows_of(run, step)]:
                     self.check_logs(run, own)
-        except (AssertionError, KeyError):
+        except AssertionError, KeyError:
             # The cleanup may have deleted the run meanwhile.
             if self.get(f"/v1/runs/{run}").status_code != 404:
                 raise

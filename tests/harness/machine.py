@@ -4,13 +4,11 @@ import os
 import random
 import subprocess
 from collections.abc import Sequence
-from typing import TypeVar
 
 from .environments import CACHE, ROOT
 
 __all__ = ["CACHE", "ROOT"]
 
-T = TypeVar("T")
 
 TARGET = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
 BINARY = os.environ.get("LONGSHORE_TEST_BINARY") or str(TARGET / "debug/longshore")
@@ -25,7 +23,7 @@ SEED = int(os.environ.get("SEED") or random.randrange(1 << 32))
 SCALE = int(os.environ.get("SCALE") or 1)
 
 
-def some(cases: Sequence[T], count: int, purpose: object = "") -> list[T]:
+def some[T](cases: Sequence[T], count: int, purpose: object = "") -> list[T]:
     """Draws `count` slow cases for each unit of `SCALE`, in their order. Each `purpose` has a draw of its own."""
     drawn = random.Random(f"{SEED} {purpose}").sample(range(len(cases)), min(count * SCALE, len(cases)))
     return [cases[index] for index in sorted(drawn)]

@@ -2,14 +2,12 @@
 
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
-Found = TypeVar("Found")
 
 TIMEOUT_S = 300  # far longer than anything here takes
 
 
-def until(what: str, condition: Callable[[], Found], seconds: float = TIMEOUT_S) -> Found:
+def until[Found](what: str, condition: Callable[[], Found], seconds: float = TIMEOUT_S) -> Found:
     """Polls until the condition holds, and returns its value. Use it when there is no event to wait for."""
     deadline = time.monotonic() + seconds
     while True:

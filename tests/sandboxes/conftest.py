@@ -43,8 +43,8 @@ def two_hosts(new_fleet):
     """A fleet for the examples. It has their image, and room for 32 sandboxes of 1 GiB."""
     fleet = new_fleet("--sandbox-overcommit", 4)
     # The public image runs as root.
-    docker("build", "--tag", "python:3.11-slim", fleet.write("slim", {"Dockerfile": f"FROM {BASE}\nUSER root"}))
-    docker("save", "--output", fleet.home / "slim.tar", "python:3.11-slim")
+    docker("build", "--tag", "python:3.15-slim", fleet.write("slim", {"Dockerfile": f"FROM {BASE}\nUSER root"}))
+    docker("save", "--output", fleet.home / "slim.tar", "python:3.15-slim")
     docker("load", "--input", fleet.home / "slim.tar", engine=second_engine())
     for name, engine in [("near", services.engine()), ("far", second_engine())]:
         fleet.start_worker(name, "--docker", engine, "--host-memory", "4GiB")

@@ -93,7 +93,7 @@ def test_a_copied_directory_follows_a_link_to_a_directory_as_in_e2b(create, slim
 
 def test_the_default_user_installs_programs_as_in_e2b(create, slim):
     box = create(build(Template().from_dockerfile(f"FROM {slim}\nRUN mkdir -p /home/user/made; chown user /tmp")))
-    write = "cd /usr/local/lib/python*/dist-packages && touch new /usr/local/bin/new /code/new ~/made/new"
+    write = "cd /usr/local/lib/python*/*-packages && touch new /usr/local/bin/new /code/new ~/made/new"
     assert out(box, f"{write} && id -u && whoami").split() == ["1000", "user"]
 
 

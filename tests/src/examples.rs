@@ -39,7 +39,7 @@ pub fn provide_batch(dir: &Path, [first, second]: [&str; 2]) {
     run_command(&format!("{dir}/batch/fetch.py"), &[&wheel.display().to_string()]);
     // Give both hosts the same image, as if they had pulled it.
     make_image(first, "python");
-    docker(first, &["save", "--output", &format!("{dir}/python.tar"), "python:3.11-slim"]);
+    docker(first, &["save", "--output", &format!("{dir}/python.tar"), "python:3.15-slim"]);
     docker(second, &["load", "--input", &format!("{dir}/python.tar")]);
 }
 

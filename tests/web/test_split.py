@@ -34,7 +34,7 @@ def run_recipe(up, folder, name, image):
     page = (ROOT / "docs/reference/pipeline.md").read_text()
     recipe = page.split("## Splitting tests\n")[1].split("```yaml\n")[1].split("```")[0]
     own = "    sources: [{path: ., target: /src}]\n    workdir: /src\n    keep_going: true\n"
-    (folder / "p.yaml").write_text(recipe.replace("name: tests", f"name: {name}").replace("python:3.12", image) + own)
+    (folder / "p.yaml").write_text(recipe.replace("name: tests", f"name: {name}").replace("python:3.15", image) + own)
     return up.settled(up.cli("submit", str(folder / "p.yaml")).strip())
 
 

@@ -16,11 +16,11 @@ class User(Longshore):
         super().__init__(home)
         self.env["LONGSHORE_TOKEN"], self.process = token, None
 
-    def up(self) -> "User":
+    def up(self) -> User:
         self.url, self.process = super().up("--slots", 4)
         return self
 
-    def coordinator(self, *flags: str) -> "User":
+    def coordinator(self, *flags: str) -> User:
         """Starts a coordinator that has no workers and sends no webhooks."""
         super().coordinator("--pause-webhooks", *flags)
         self.process = self.processes[-1]

@@ -1,3 +1,3 @@
-FROM python:3.11-slim
+FROM python:3.15-slim
 WORKDIR /work
 COPY check.py /checks/

@@ -166,7 +166,7 @@ def check(response: httpx.Response) -> None:
         return
     try:
         error = error_from(response.json())
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         error = RefusedError(f"HTTP {response.status_code}: {response.text[:200]}", response.status_code)
     is_own_doing = isinstance(error, RefusedError) and error.code == SANDBOX_FAILED
     raise FleetError(str(error)) if response.is_server_error and not is_own_doing else error

@@ -94,7 +94,7 @@ class Sandbox:
         with self._recording_faults():
             try:
                 return await execution.run()
-            except (httpx.ConnectError, httpx.ConnectTimeout):
+            except httpx.ConnectError, httpx.ConnectTimeout:
                 # Only a request that was never sent is safe to repeat.
                 if execution.pid is not None:
                     raise

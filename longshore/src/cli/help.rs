@@ -14,7 +14,7 @@ pub(super) const EXAMPLES: &str = include_str!("examples.txt");
 /// The examples in `longshore --help`.
 const FIRST_EXAMPLES: [&str; 4] = [
     "longshore init && longshore run",
-    "longshore batch tasks.jsonl --image python:3.13 --source .:/src -- python /src/check.py",
+    "longshore batch tasks.jsonl --image python:3.15 --source .:/src -- python /src/check.py",
     "longshore logs last test",
     "longshore COMMAND --help",
 ];
@@ -61,7 +61,7 @@ fn arrange(command: Command, parent: &str) -> Command {
     if examples.is_empty() {
         return command;
     }
-    let notes = command.get_after_help().map(|text| format!("{text}\n\n")).unwrap_or_default();
+    let notes = command.get_after_help().map_or_default(|text| format!("{text}\n\n"));
     command.after_help(notes + &example_list(&examples))
 }
 

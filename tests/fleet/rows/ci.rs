@@ -68,11 +68,11 @@ impl<'a> Ci<'a> {
         let dir = tempfile::tempdir().expect("a directory");
         let archive = dir.path().join("images.tar").display().to_string();
         for other in &engines[1..hosts] {
-            docker(&engine, &["save", "--output", &archive, "python:3.11-slim", "postgres:15", "alpine/crane:latest"]);
+            docker(&engine, &["save", "--output", &archive, "python:3.15-slim", "postgres:15", "alpine/crane:latest"]);
             docker(other, &["load", "--input", &archive]);
         }
         let base = format!("{}/{folder}/python", services::env("LONGSHORE_TEST_REGISTRY"));
-        docker(&engine, &["tag", "python:3.11-slim", &base]);
+        docker(&engine, &["tag", "python:3.15-slim", &base]);
         docker(&engine, &["push", &base]);
 
         // The address of this machine for containers.

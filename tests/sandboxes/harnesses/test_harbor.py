@@ -25,7 +25,7 @@ def task_with(home, instructions=""):
     """A copy of an example, with more instructions in its Dockerfile."""
     task = shutil.copytree(EXAMPLES / "median", home / "task")
     dockerfile = task / "environment/Dockerfile"
-    dockerfile.write_text(dockerfile.read_text().replace("python:3.11-slim", f"{BASE}\nUSER root") + instructions)
+    dockerfile.write_text(dockerfile.read_text().replace("python:3.15-slim", f"{BASE}\nUSER root") + instructions)
     return task
 
 

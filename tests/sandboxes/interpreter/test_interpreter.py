@@ -31,7 +31,7 @@ FROM {BASE}
 USER root
 WORKDIR /
 ADD packages.tar /
-RUN userdel user && rm -rf /home/user /usr/lib/python3*/EXTERNALLY-MANAGED \
+RUN userdel user && rm -rf /home/user \
     && python -c 'import aiohttp.web, ipykernel.kernelapp, ipykernel.debugger, pandas'
 """
 
@@ -50,7 +50,7 @@ def installed(requirements, found):
 def python_image(tmp_path_factory):
     """The image already has the template's packages, so that the template's `pip install` needs no network."""
     directory = tmp_path_factory.mktemp("python")
-    site = f"usr/local/lib/python3.{sys.version_info.minor}/dist-packages"
+    site = f"usr/local/lib/python3.{sys.version_info.minor}/site-packages"
     with tarfile.open(directory / "packages.tar", "w", dereference=True) as tar:
         for package in installed((TEMPLATE / "requirements.txt").read_text().split(), {}).values():
             for file in package.files:
@@ -59,7 +59,7 @@ def python_image(tmp_path_factory):
         for name in LIBRARIES:
             tar.add(Path("/usr/lib", sys.implementation._multiarch, name))
     (directory / "Dockerfile").write_text(PYTHON_IMAGE)
-    docker("build", "--network", "none", "--tag", "python:3.11", directory)
+    docker("build", "--network", "none", "--tag", "python:3.15", directory)
     (directory / "packages.tar").unlink()
 
 

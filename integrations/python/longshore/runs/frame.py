@@ -67,7 +67,7 @@ def to_frame(records: Iterable[dict[str, Any]], rows: pandas.DataFrame | None) -
     return _joined(columns | common).set_axis(index)
 
 
-def _joined(columns: dict[str, "pandas.Series[Any]"]) -> pandas.DataFrame:
+def _joined(columns: dict[str, pandas.Series[Any]]) -> pandas.DataFrame:
     names = pandas.Index(list(columns), dtype=object if _has_surrogates(columns) else None)
     return pandas.DataFrame(dict(enumerate(columns.values()))).set_axis(names, axis="columns")
 
@@ -104,7 +104,7 @@ def _with_floats(values: list[Any]) -> list[Any]:
     return [float(value) if has_numbers and value in NOT_FINITE else value for value in values]
 
 
-def _series(cells: list[Any]) -> "pandas.Series[Any]":
+def _series(cells: list[Any]) -> pandas.Series[Any]:
     """Chooses a type that changes no cell. pandas itself would round large integers in a column with a gap."""
     kinds = {type(cell) for cell in cells if cell is not None}
     dtype: Any = object

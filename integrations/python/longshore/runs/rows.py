@@ -32,11 +32,11 @@ def write_rows(rows: object, file: IO[bytes]) -> None:
         raise ValueError("there are no rows")
 
 
-def is_frame(rows: object) -> TypeGuard["pandas.DataFrame"]:
+def is_frame(rows: object) -> TypeGuard[pandas.DataFrame]:
     return _is_instance(rows, "pandas", "DataFrame")
 
 
-def frame_fields(frame: "pandas.DataFrame") -> "pandas.DataFrame":
+def frame_fields(frame: pandas.DataFrame) -> pandas.DataFrame:
     """A copy with one column for each field: the named levels of the index, and then the frame's own columns."""
     # The type `object` also holds a name that is not valid Unicode.
     as_index = functools.partial(sys.modules["pandas"].Index, dtype=object)
@@ -92,7 +92,7 @@ def _length(name: Any, column: Any) -> int:
     raise TypeError(f"the column {name!r} must be a list or an array, not {type(column).__name__}; {hint}")
 
 
-def _of_frame(frame: "pandas.DataFrame") -> Iterator[dict[Any, Any]]:
+def _of_frame(frame: pandas.DataFrame) -> Iterator[dict[Any, Any]]:
     """Reads column by column, because `iterrows` would turn the integers of a row into floats."""
     names = list(frame.columns)
     for _, *cells in frame.itertuples(name=None):

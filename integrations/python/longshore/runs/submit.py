@@ -6,12 +6,10 @@ import math
 import os
 import tarfile
 import tempfile
-import time
 import uuid
 import warnings
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
-from secrets import randbits
 from typing import Any, Literal
 
 import httpx
@@ -131,7 +129,7 @@ def batch(
     with connect(endpoint, BRIEF_OUTAGE_S) as session:
         session.get("/v1/runs", limit=1)
 
-    run = Run(endpoint, _new_run_id(), ROWS_STEP, frame)
+    run = Run(endpoint, str(uuid.uuid7()), ROWS_STEP, frame)
     with open_display(progress) as display:
         archive = _upload(endpoint, data, directories, display)
         query = {"run": run.id, "archive": archive, "label": [f"{k}={v}" for k, v in (labels or {}).items()]}
@@ -219,10 +217,3 @@ def _text(argument: str, value: object) -> str:
     if not isinstance(text, str):
         raise TypeError(f"{argument}: {value!r} must be a string")
     return text
-
-
-def _new_run_id() -> str:
-    """A UUID v7, which `uuid` can only make since Python 3.14."""
-    milliseconds = time.time_ns() // 10**6
-    bits = milliseconds << 80 | 0x7 << 76 | randbits(12) << 64 | 0b10 << 62 | randbits(62)
-    return str(uuid.UUID(int=bits))

@@ -1,2 +1,2 @@
-FROM python:3.11-slim
+FROM python:3.15-slim
 RUN mkdir -p /srv/site && echo hello >/srv/site/index.html
