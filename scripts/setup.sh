@@ -609,7 +609,7 @@ case ${1:-} in
         ;;
     init-packages)
         # shellcheck disable=SC2046
-        install_packages $(printf '%s\n' 'have javac | default-jdk-headless' 'ls /usr/bin/cmake | cmake' \
+        install_packages $(printf '%s\n' 'ls /usr/bin/javac | default-jdk-headless' 'ls /usr/bin/cmake | cmake' \
             'ls /usr/include/python3*/Python.h | python3-dev' | missing_packages)
         install_gradle
         download_init_packages

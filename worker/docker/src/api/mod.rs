@@ -20,6 +20,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use bollard::Docker;
 use bollard::errors::Error as ClientError;
 use bollard::models::{ContainerInspectResponse, ContainerSummary, ImageInspect, SystemInfo, Volume};
 use bollard::query_parameters::{
@@ -35,7 +36,7 @@ pub(crate) use self::boot::{BOOT_ID, Boot};
 pub(crate) use self::endpoint::{Endpoint, Environment};
 pub(crate) use self::local_name::{local_name, ordinary_name};
 pub(crate) use self::settings::{ProxyEnvironment, Settings, config_dir};
-pub(crate) use self::version::Client;
+pub(crate) use self::version::with_path;
 
 /// The driver name of the containerd store.
 pub(crate) const CONTAINERD_DRIVER: &str = "overlayfs";
@@ -60,7 +61,7 @@ pub(crate) struct DataRoot {
 /// A connection to an Engine. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Api {
-    client: Client,
+    client: Docker,
     /// The Engine's address, for error messages.
     address: Arc<str>,
     /// Cancelled when this process no longer uses the Engine, which ends the background tasks.
@@ -76,16 +77,15 @@ impl Api {
     /// Connects, and agrees on a version of the API.
     pub(crate) async fn connect(endpoint: &Endpoint, life: CancellationToken) -> Result<Self, EngineError> {
         let address = endpoint.shown();
-        // This is the only request whose path contains no API version.
         let newest = *bollard::API_DEFAULT_VERSION;
-        let client = endpoint.client(newest)?;
+        let client = version::asking(endpoint.client(newest)?);
         let answer = match tokio::time::timeout(CONNECT, client.version()).await {
             Ok(answer) => answer.map_err(|error| errors::from_client(&address, "connect", error))?,
             Err(_) => return Err(EngineError::Slow { operation: "connect", limit: CONNECT }),
         };
         let version = version::agree(&answer, newest, &address)?;
         Ok(Self {
-            client: Client::new(endpoint.client(version)?),
+            client: endpoint.client(version)?,
             address: address.into(),
             life,
             worker: Arc::default(),
@@ -94,7 +94,7 @@ impl Api {
         })
     }
 
-    pub(crate) fn client(&self) -> &Client {
+    pub(crate) fn client(&self) -> &Docker {
         &self.client
     }
 

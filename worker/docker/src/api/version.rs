@@ -1,13 +1,10 @@
-//! Negotiates the Docker API version with the Engine, and puts that version into the path of every request.
-//!
-//! bollard 0.21.1 negotiates a version but leaves it out of the path, so the Engine would respond in its newest API
-//! version.
-
-use std::ops::Deref;
+//! Negotiates the Docker API version with the Engine.
 
 use bollard::models::SystemVersion;
 use bollard::{BollardRequest, ClientVersion, Docker};
 use longshore_engine::EngineError;
+
+use super::Api;
 
 /// The oldest supported API version. It belongs to Docker 20.10, the oldest Engine that the tests run against, and has
 /// all that Longshore needs.
@@ -19,53 +16,26 @@ const DOCKER_23: ClientVersion = ClientVersion { major_version: 1, minor_version
 /// The component name that identifies Podman in the response to a version request.
 const PODMAN: &str = "Podman Engine";
 
-/// A [`Docker`] client that names the version in every request.
-#[derive(Clone)]
-pub(crate) struct Client(Docker);
+/// Changes a client so that it can only ask for the Engine's version, by a path without an API version. An older Engine
+/// would refuse the client's. bollard's own negotiation does not return the answer, which [`agree`] needs.
+pub(super) fn asking(client: Docker) -> Docker {
+    client.with_request_modifier(|request| with_path(request, "/version"))
+}
 
-impl Client {
-    /// Wraps `docker`, so that each request names the API version that `docker` was created with.
-    pub(super) fn new(docker: Docker) -> Self {
-        Self(docker).with_request_modifier(|request| request)
-    }
+/// Replaces the path and the query of a request. They must be encoded.
+pub(crate) fn with_path(mut request: BollardRequest, path: &str) -> BollardRequest {
+    let mut parts = request.uri().clone().into_parts();
+    parts.path_and_query = Some(path.parse().expect("INVARIANT: the path is encoded"));
+    *request.uri_mut() = parts.try_into().expect("INVARIANT: it was an address before, with a path");
+    request
+}
 
-    /// Adds a function that changes each request before it is sent. Use this instead of bollard's method of the same
-    /// name, which would replace the modifier that adds the API version.
-    pub(crate) fn with_request_modifier(
-        self,
-        change: impl Fn(BollardRequest) -> BollardRequest + Send + Sync + 'static,
-    ) -> Self {
-        let version = self.0.client_version();
-        Self(self.0.with_request_modifier(move |request| versioned(change(request), version)))
-    }
-
+impl Api {
     /// Whether the Engine can hang for good when two containers leave one network at the same moment. Docker 20.10
     /// takes two locks in opposite orders in that case (moby/moby#46661), even on the network `none`.
     pub(crate) fn may_deadlock_on_parallel_exits(&self) -> bool {
-        self.0.client_version() < DOCKER_23
+        self.client().client_version() < DOCKER_23
     }
-}
-
-impl Deref for Client {
-    type Target = Docker;
-
-    fn deref(&self) -> &Docker {
-        &self.0
-    }
-}
-
-fn versioned(mut request: BollardRequest, version: ClientVersion) -> BollardRequest {
-    let prefix = format!("/v{version}");
-    let path = request.uri().path_and_query().map_or("/", |path| path.as_str());
-    // Leave a path that already has the API version unchanged, in case a later bollard adds the version itself.
-    if path.strip_prefix(&prefix).is_some_and(|rest| rest.starts_with('/')) {
-        return request;
-    }
-    let path = format!("{prefix}{path}");
-    let mut parts = request.uri().clone().into_parts();
-    parts.path_and_query = Some(path.parse().expect("INVARIANT: a path behind another one is a path"));
-    *request.uri_mut() = parts.try_into().expect("INVARIANT: it was an address before, with a path");
-    request
 }
 
 /// Returns the newest API version that both the client and the Engine support. An unsupported Engine is rejected here

@@ -20,7 +20,7 @@ use tokio_util::io::ReaderStream;
 use super::CHUNK_BYTES;
 use super::progress::Progress;
 use super::trust::as_written;
-use crate::api::{Api, errors};
+use crate::api::{Api, errors, with_path};
 
 /// The maximum length of the request's path and query. The HTTP client rejects URLs of 64 KiB or more.
 const PATH_BYTES_MAX: usize = 60_000;
@@ -46,10 +46,9 @@ pub(super) async fn send(api: &Api, path: String, tar: File, lines: &mpsc::Sende
     // streams raw bytes, and rewrite its request into a build request.
     let body = bollard::body_try_stream(ReaderStream::with_capacity(tokio::fs::File::from_std(tar), CHUNK_BYTES));
     let body = Mutex::new(Some(body));
-    let client = api.client().clone().with_request_modifier(move |mut request| {
-        let mut uri = request.uri().clone().into_parts();
-        uri.path_and_query = Some(path.parse().expect("INVARIANT: the query is encoded"));
-        *request.uri_mut() = uri.try_into().expect("INVARIANT: it was an address before, with a path");
+    let path = format!("/v{}{path}", api.client().client_version());
+    let client = api.client().clone().with_request_modifier(move |request| {
+        let mut request = with_path(request, &path);
         *request.method_mut() = Method::POST;
         request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/x-tar"));
         request.map(|empty| body.lock().take().unwrap_or(empty))

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use super::reference::Reference;
 use super::verify::{Verification, verify};
 use super::{authorities, credentials, hash};
-use crate::api::{Api, Client, QUESTION, REMOVE_FILES};
+use crate::api::{Api, QUESTION, REMOVE_FILES};
 use crate::notes::{Note, Topic};
 
 /// A pull counts as stuck after this long without progress. The Engine normally reports progress several times a
@@ -145,7 +145,7 @@ impl Puller {
     }
 
     /// Returns a client that sends the credentials for an image's registry, and whether any credentials were found.
-    async fn client_for(&self, reference: &Reference) -> (Client, bool) {
+    async fn client_for(&self, reference: &Reference) -> (bollard::Docker, bool) {
         let client = self.api.client().clone();
         let Some(credentials) = credentials::find(&self.config_dir, &reference.registry).await else {
             return (client, false);

@@ -237,7 +237,7 @@ impl Namespaces {
     async fn remove_listed(&self, duty: &WorkerSetup) -> Result<(), EngineError> {
         let found = self.containers.list(&duty.worker).await?;
         let names: Vec<String> = found.iter().map(|found| name(&duty.worker, found.number)).collect();
-        if !self.containers.api.client().may_deadlock_on_parallel_exits() {
+        if !self.containers.api.may_deadlock_on_parallel_exits() {
             return join_all(names.iter().map(|name| self.containers.remove(name))).await.into_iter().collect();
         }
         for name in &names {
