@@ -33,13 +33,15 @@ python_rootfs() {
     local to=$1 prefix python
     read -r prefix python < <(python3 -c 'import sys; print(sys.base_prefix, "python%d.%d" % sys.version_info[:2])')
     if [ "$prefix" = /usr ]; then debian_python "$to"; return; fi
+    prefix=$(realpath "$prefix")
     mkdir -p "$to"/usr/local/{bin,lib}
     strip -o "$to/usr/local/bin/$python" "$prefix/bin/$python"
     tar -C "$prefix/lib" --exclude="$python"/{test,site-packages,idlelib,config-3.\*} --exclude={_tkinter,_test}'*.so' \
         -cf - "$python" | tar -C "$to/usr/local/lib" -xf -
     # Such a build brings libraries of its own, and looks for them beside itself.
-    ldd "$prefix/bin/$python" "$prefix/lib/$python"/lib-dynload/*.so | awk -v own="$prefix/" 'index($3, own) == 1 { print $3 }' |
-        grep -vE '/lib(tcl|tk)' | sort -u | xargs -r install -t "$to/usr/local/lib"
+    ldd "$prefix/bin/$python" "$prefix/lib/$python"/lib-dynload/*.so |
+        awk -v own="$prefix/" 'index($3, own) == 1 && $1 !~ /^lib(tcl|tk)/ && !seen[$1]++ { print $3 }' |
+        xargs -r install -t "$to/usr/local/lib"
     copy "$to" /usr/share/zoneinfo
     ln -s "/usr/local/bin/$python" "$to/usr/local/bin/python"
     ln -s "/usr/local/bin/$python" "$to/usr/local/bin/python3"
