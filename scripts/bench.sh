@@ -18,7 +18,7 @@ cd "$root"
 
 # The packages to compare with, plus aiohttp (an undeclared dependency of SWE-ReX) and pyarrow (to write Parquet).
 # pip chooses the versions of their dependencies.
-packages='celery==5.7.0 docker==7.2.0 sqlalchemy==2.1.9 e2b==2.68.0 swe-rex==1.4.0 aiohttp pyarrow==27.0.0'
+packages='celery==5.7.0 docker==7.2.0 sqlalchemy==2.1.9 e2b==2.68.1 swe-rex==1.4.0 aiohttp pyarrow==27.0.0'
 
 bench=$target/bench
 services=$bench/services

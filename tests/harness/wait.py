@@ -3,7 +3,6 @@
 import time
 from collections.abc import Callable
 
-
 TIMEOUT_S = 300  # far longer than anything here takes
 
 

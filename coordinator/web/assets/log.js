@@ -135,7 +135,7 @@ function addOutline(outline) {
 }
 
 async function keepOutline() {
-  for (let from = 1; !lines.closed || from <= lines.total; ) {
+  for (let from = 1; !lines.closed || from <= lines.total;) {
     const outline = from <= lines.total && (await lines.ask("outline", { from }).catch(() => null));
     if (outline) {
       if (outline.marks.length > 0 || outline.overwritten) addOutline(outline);
@@ -152,7 +152,7 @@ async function find(text) {
   search = own;
   form.found.value = text ? "searching…" : "";
   redraw();
-  for (let from = 1; !own.isWhole && own.lines.length < MATCHES_MAX; ) {
+  for (let from = 1; !own.isWhole && own.lines.length < MATCHES_MAX;) {
     const found = await lines.ask("search", { text, from }).catch(() => null);
     if (search !== own) return;
     if (!found) {
