@@ -161,8 +161,13 @@ async function startCommand(request, connection, received) {
   connection.on("error", () => connection.destroy());
   const command = commands[/\/exec\/(\d+)\/start/.exec(request.url)?.[1]];
   if (!command) return connection.destroy();
-  // Skip the request's body, which would otherwise pass for Ctrl-C.
+  // Skip the request's body, which would otherwise pass for Ctrl-C. Node 26 delivers it as for any request, and
+  // earlier versions leave it on the connection.
   let missing = Number(request.headers["content-length"] ?? 0) - received.length;
+  request.on("data", (it) => {
+    missing -= it.length;
+  });
+  await once(request, "end");
   while (missing > 0) missing -= await new Promise((resolve) => connection.once("data", (it) => resolve(it.length)));
   connection.write("HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n");
   await command.run(connection);
