@@ -15,12 +15,11 @@ use longshore_pipeline::{Checkout, Git, Pipeline};
 use longshore_protocol::BlobHash;
 use tar::{Entry, EntryType};
 use tempfile::TempDir;
-use walkdir::WalkDir;
 
-use super::cache_files;
 use super::directory::{CommitLog, Directory, ENTRY_COST, Origin, Unfetched};
 use super::error::SourceError;
 use super::pipeline::Sources;
+use super::{cache_files, walk};
 
 /// The size limit for an entry's header, including long names, which are read into memory.
 const HEADER_BYTES_MAX: u64 = 1 << 20;
@@ -231,8 +230,10 @@ fn add(entry: &mut Entry<'_, impl Read>, root: &Path) -> io::Result<()> {
 /// Sets each directory's mode and modification time from the archive. The same archive must give the same packed
 /// sources, regardless of the current time and the umask.
 fn restore_directories(root: &Path, declared: &BTreeMap<PathBuf, (u32, u64)>) -> io::Result<()> {
-    for entry in WalkDir::new(root) {
-        let entry = entry?;
+    for entry in walk::below(root) {
+        // Leave out the path, which is one on this machine.
+        let entry =
+            entry.map_err(|error| error.into_io_error().expect("links are not followed, so there is no loop"))?;
         if entry.file_type().is_dir() {
             let name = entry.path().strip_prefix(root).unwrap_or(root);
             let (mode, mtime) = declared.get(name).copied().unwrap_or((0o755, 0));

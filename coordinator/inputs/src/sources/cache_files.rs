@@ -11,11 +11,11 @@ use std::{io, slice};
 use globset::{GlobBuilder, GlobSet};
 use longshore_pipeline::{Pipeline, is_within};
 use longshore_protocol::{BlobHash, StepName};
-use walkdir::WalkDir;
 
 use super::directory::{Directory, ENTRY_COST};
 use super::error::SourceError;
 use super::selection::{Selection, Selections};
+use super::walk;
 
 /// Fills in the hash of each step's files. Patterns are relative to `base`, and each is read once. Does blocking disk
 /// I/O.
@@ -106,7 +106,7 @@ pub(super) fn paths(
     Ok(paths)
 }
 
-/// Calls `found` for each matching file, sorted by name. `found` gets the name that matched the pattern, and the file's
+/// Calls `found` for each matching file, in a fixed order. `found` gets the name that matched the pattern, and the file's
 /// path on disk. A file that `sources` leave out because Git ignores it does not match.
 fn each_match(
     pattern: &str,
@@ -132,27 +132,36 @@ fn each_match(
     };
     let is_wanted = |entry: &walkdir::DirEntry| {
         let may_lead_outside = base.is_bounded() && (entry.depth() == 0 || entry.path_is_symlink());
-        let may_match = || entry.file_name() != ".git" && (entry.depth() < depth || matches(entry.path()));
+        let level = below(entry.path()).components().count();
+        let may_match = || entry.file_name() != ".git" && (level < depth || matches(entry.path()));
         let is_ignored_dir = || entry.file_type().is_dir() && is_left_out(base, sources, entry.path());
         // Entries that do not match are charged to the budget too. The loop below reports an exhausted budget.
         base.spend(ENTRY_COST).is_err()
-            || ((entry.depth() == 0 || may_match())
+            || ((level == 0 || may_match())
                 && !is_ignored_dir()
                 && (!may_lead_outside || base.follow(entry.path()).is_ok()))
     };
 
-    for entry in WalkDir::new(&root).follow_links(true).sort_by_file_name().into_iter().filter_entry(is_wanted) {
-        base.spend(ENTRY_COST).map_err(|error| error.to_string())?;
-        let file = match entry {
-            // In an untrusted project, skip the entry. The error comes from a link that leads outside the project.
-            Err(_) if base.is_bounded() => continue,
-            Err(error) if error.loop_ancestor().is_some() => continue,
-            Err(error) if error.io_error().is_some_and(|error| error.kind() == io::ErrorKind::NotFound) => continue,
-            entry => entry.map_err(|error| error.to_string())?.into_path(),
-        };
-        if matches(&file) && file.is_file() && !is_left_out(base, sources, &file) {
-            let name = [fixed.as_bytes(), below(&file).as_os_str().as_bytes()].concat();
-            found(&name, &file).map_err(|error| format!("{} cannot be read: {error}", file.display()))?;
+    let mut starts = vec![root.clone()];
+    while let Some(start) = starts.pop() {
+        for entry in walk::below(&start).follow_links(true).sort_by_file_name().into_iter().filter_entry(is_wanted) {
+            base.spend(ENTRY_COST).map_err(|error| error.to_string())?;
+            let file = match entry {
+                Err(error) if error.loop_ancestor().is_some() => {
+                    // A link to a directory above the start counts as a loop too, but leads to files not yet seen.
+                    let is_above = error.loop_ancestor().is_some_and(|target| !target.starts_with(&start));
+                    starts.extend(error.path().filter(|_| is_above).map(Path::to_owned));
+                    continue;
+                }
+                // In an untrusted project, skip the entry. The error comes from a link that leads outside the project.
+                Err(_) if base.is_bounded() => continue,
+                Err(error) if error.io_error().is_some_and(|error| error.kind() == io::ErrorKind::NotFound) => continue,
+                entry => entry.map_err(|error| walk::failure(error).to_string())?.into_path(),
+            };
+            if matches(&file) && file.is_file() && !is_left_out(base, sources, &file) {
+                let name = [fixed.as_bytes(), below(&file).as_os_str().as_bytes()].concat();
+                found(&name, &file).map_err(|error| format!("{} cannot be read: {error}", file.display()))?;
+            }
         }
     }
     Ok(())
@@ -217,6 +226,20 @@ mod tests {
         assert_eq!(counted("*/*.lock"), ["sub/c.lock"]);
         assert_eq!(counted("**/*.lock"), ["a.lock", "sub/c.lock", "sub/deep/d.lock"]);
         assert_eq!(counted("*.{lock,txt}"), ["a.lock", "b.txt"]);
+    }
+
+    #[test]
+    fn a_link_to_a_directory_above_the_patterns_own_is_followed() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir(dir.path().join("app")).unwrap();
+        std::os::unix::fs::symlink("..", dir.path().join("app/top")).unwrap();
+        for pattern in ["app/*/a.lock", "app/**/a.lock"] {
+            let [old, new] = ["old", "new"].map(|text| {
+                fs::write(dir.path().join("a.lock"), text).unwrap();
+                hash(pattern, dir.path()).unwrap()
+            });
+            assert_ne!(old, new, "{pattern}");
+        }
     }
 
     #[test]

@@ -12,11 +12,11 @@ use std::path::{Path, PathBuf};
 use ignore::Match;
 use ignore::gitignore::{Gitignore, GitignoreBuilder};
 use longshore_protocol::encoding::{SAVE_AS_UTF8, decode_lines};
-use walkdir::{DirEntry, WalkDir};
+use walkdir::DirEntry;
 
-use super::brackets;
 use super::copied_lines::{Author, Doubtful, InitFile};
 use super::directory::{Directory, IGNORE_FILE};
+use super::{brackets, walk};
 
 /// An ignore file cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -67,7 +67,7 @@ impl<'d> IgnoreRules<'d> {
             let dir = file.rules.path();
             // Name a directory whole if it is unknown which of its files are tracked.
             let depth = if is_tracked.is_some() { usize::MAX } else { 0 };
-            let below = WalkDir::new(entry.path()).follow_root_links(false).max_depth(depth).sort_by_file_name();
+            let below = walk::below(entry.path()).follow_root_links(false).max_depth(depth).sort_by_file_name();
             let below = below.into_iter().filter_entry(|it| by_init.is_tracked(it.path()) != Some(false));
             for hidden in below.flatten().filter(|it| !it.file_type().is_dir() || it.depth() == depth) {
                 let name = hidden.path().strip_prefix(dir).unwrap_or(hidden.path());

@@ -31,6 +31,7 @@ mod tar_file;
 #[cfg(test)]
 mod test_project;
 mod tree;
+mod walk;
 mod work_tree;
 
 pub use self::archive::{Archive, NotPacked, Uploaded};

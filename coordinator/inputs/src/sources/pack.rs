@@ -16,7 +16,7 @@ use longshore_protocol::dockerfile::Dockerfile;
 use longshore_protocol::sources::Manifest;
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
-use walkdir::{DirEntry, WalkDir};
+use walkdir::DirEntry;
 
 use super::directory::{Directory, ENTRY_COST};
 use super::docker_ignore::{DockerIgnore, Verdict};
@@ -139,8 +139,7 @@ pub fn pack_path(base: &Directory, path: &str) -> Result<(Packed, Option<String>
 
 /// Every entry, sorted by name, a directory before its content.
 fn walk(dir: &Path) -> walkdir::IntoIter {
-    // By default each level holds a file descriptor, and a deep tree would use up a shell's 1,024.
-    WalkDir::new(dir).max_open(64).sort_by_file_name().into_iter()
+    super::walk::below(dir).sort_by_file_name().into_iter()
 }
 
 /// How the walk goes on after an entry.

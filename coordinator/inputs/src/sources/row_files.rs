@@ -13,6 +13,7 @@ use longshore_pipeline::{ForEach, Pipeline, RowSource};
 use super::directory::{Directory, ENTRY_COST, LFS_POINTER};
 use super::error::{SourceError, in_scratch};
 use super::pack::Packed;
+use super::walk;
 use crate::rows::{self, Room, RowsError, Written};
 
 /// The size limit for a data file. It stops an endless file before it fills the disk. The coordinator has its own limit
@@ -81,14 +82,14 @@ fn find_shards(dir: &Path, pattern: Option<&GlobMatcher>, base: &Directory) -> R
     let dir = base.follow(dir).map_err(RowsError::Read)?;
     let bounded = pattern.map(|pattern| pattern.glob().glob()).filter(|pattern| !pattern.contains("**"));
     let depth = bounded.map_or(usize::MAX, |pattern| pattern.split('/').count());
-    let walk = walkdir::WalkDir::new(&dir).min_depth(1).max_depth(depth).into_iter();
+    let walk = walk::below(&dir).min_depth(1).max_depth(depth).into_iter();
     let mut shards = Vec::new();
     // If the pattern selects a file type, as `*.jsonl` does, trust it and do not filter out files that look like
     // metadata.
     let names_kind = pattern.is_some_and(|pattern| !pattern.glob().glob().ends_with('*'));
     for entry in walk.filter_entry(|entry| !entry.file_name().as_encoded_bytes().starts_with(b".")) {
         base.spend(ENTRY_COST).map_err(RowsError::Read)?;
-        let entry = entry.map_err(|error| RowsError::Read(error.into()))?;
+        let entry = entry.map_err(|error| RowsError::Read(walk::failure(error)))?;
         let shard = entry.path().strip_prefix(&dir).expect("a walk stays below its root");
         if !names_kind && rows::is_beside_shards(shard) {
             continue;

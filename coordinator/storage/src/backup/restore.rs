@@ -15,7 +15,7 @@ use walkdir::WalkDir;
 
 use super::files::{self, Copied};
 use super::{BLOB_DIR, BackupError, Manifest, Place, SQLITE_FILE, at, lock, refused};
-use crate::blobs::unless_missing;
+use crate::blobs::{unless_missing, walk_failure};
 use crate::store::contents::{Adjustment, Contents, Credentials};
 use crate::store::documents::Kind;
 use crate::store::{Store, postgres_dump};
@@ -199,7 +199,7 @@ fn give_to_owner(dir: &Path) -> io::Result<()> {
     WalkDir::new(dir)
         .min_depth(1)
         .into_iter()
-        .try_for_each(|entry| lchown(entry?.path(), Some(owner.uid()), Some(owner.gid())))
+        .try_for_each(|entry| lchown(entry.map_err(walk_failure)?.path(), Some(owner.uid()), Some(owner.gid())))
 }
 
 /// Leaves out browser sessions, because people may have signed out since the backup.

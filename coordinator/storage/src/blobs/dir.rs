@@ -111,6 +111,14 @@ fn listed(entry: &fs::DirEntry) -> io::Result<Option<Listed>> {
     Ok(Listed::of(&entry.file_name().to_string_lossy(), metadata.len(), modified_ms(&metadata)?))
 }
 
+/// Names the path and the cause. The error's own message leaves out the cause.
+pub(crate) fn walk_failure(error: walkdir::Error) -> io::Error {
+    match error.path().zip(error.io_error()) {
+        Some((path, cause)) => io::Error::new(cause.kind(), format!("{}: {cause}", path.display())),
+        None => error.into(),
+    }
+}
+
 /// The names and sizes of the files that belong in a backup. They are sorted, so blobs come before their hard links.
 pub(crate) fn files(dir: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
     let is_wanted = |entry: &walkdir::DirEntry| {
@@ -119,9 +127,7 @@ pub(crate) fn files(dir: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
     let mut files = Vec::new();
     for entry in WalkDir::new(dir).sort_by_file_name().into_iter().filter_entry(is_wanted) {
         let found = entry.and_then(|entry| Ok((entry.metadata()?, entry.into_path())));
-        if let Some((about, path)) =
-            unless_missing(found.map_err(io::Error::from))?.filter(|(about, _)| about.is_file())
-        {
+        if let Some((about, path)) = unless_missing(found.map_err(walk_failure))?.filter(|(about, _)| about.is_file()) {
             files.push((path.strip_prefix(dir).unwrap_or(&path).to_owned(), about.len()));
         }
     }
