@@ -571,6 +571,7 @@ case ${1:-} in
     interpreter) "$root/scripts/setup.sh" sandboxes; install_python_packages sandboxes-interpreter ;;
     oldest-sdk) "$root/scripts/setup.sh" sandboxes; install_python_packages sandboxes-oldest ;;
     python)
+        python3 -c 'import sys; sys.exit(sys.version_info < (3, 15))' || die "needs Python 3.15 or newer as python3"
         # shellcheck disable=SC2046
         install_packages $(echo 'python_venv | python3-venv' | missing_packages)
         ;;

@@ -21,6 +21,8 @@ copy_libraries() {
     { find -H /bin/sh "$to" -type f \( -perm -u+x -o -name '*.so' \) -exec ldd {} + 2>/dev/null || true; } |
         sed -n 's|^\t\(.* => \)\?\(/[^ ]*\) (0x.*|\2|p' | awk -v own="$to/" 'index($0, own) != 1' | sort -u >"$to.libraries"
     while read -r library; do install -D "$library" "$to$library"; done <"$to.libraries"
+    # Only with this does the loader find a library outside its own directories, such as one of a newer GCC.
+    install -D -m 644 /etc/ld.so.cache "$to/etc/ld.so.cache"
 }
 
 # script ROOT NAME: installs standard input as a shell script in the image's PATH.

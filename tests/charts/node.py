@@ -22,10 +22,10 @@ from .chart import Rendering, container_of, named, pod_of, selects, texts_of
 
 def make_image(root: Path) -> None:
     """The binary's libraries, and the link that Debian has. The binary itself is mounted."""
-    for library in re.findall(r"/\S+", subprocess.check_output(["ldd", BINARY], text=True)):
+    for library in ["/etc/ld.so.cache", *re.findall(r"/\S+", subprocess.check_output(["ldd", BINARY], text=True))]:
         (root / library[1:]).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(library, root / library[1:])
-    for directory in ["etc", "run", "var"]:
+    for directory in ["run", "var"]:
         (root / directory).mkdir()
     (root / "var/run").symlink_to("/run")
     (root / "etc/nsswitch.conf").write_text("hosts: files\n")

@@ -14,6 +14,8 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "longshore"
+# An environment is made again for another version.
+PYTHON = f"Python {sys.version_info.major}.{sys.version_info.minor}"
 
 
 def environment(group: str) -> Path:
@@ -35,7 +37,7 @@ def requirements(group: str) -> list[str]:
 
 def is_installed(group: str) -> bool:
     record = CACHE / group / "wanted"
-    return record.exists() and record.read_text().splitlines() == requirements(group)
+    return record.exists() and record.read_text().splitlines() == [PYTHON, *requirements(group)]
 
 
 def install(group: str) -> None:
@@ -44,7 +46,7 @@ def install(group: str) -> None:
     subprocess.run([sys.executable, "-m", "venv", "--clear", directory], check=True)
     pip = [str(directory / "bin/pip"), "install", "--quiet", "--disable-pip-version-check", "--no-compile"]
     subprocess.run([*pip, *wanted], check=True)
-    (directory / "wanted").write_text("\n".join(wanted))
+    (directory / "wanted").write_text("\n".join([PYTHON, *wanted]))
 
 
 if __name__ == "__main__":

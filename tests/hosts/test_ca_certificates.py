@@ -67,7 +67,7 @@ BUILD = f"""
     programs="$(command -v curl) $(command -v git) $(git --exec-path)/git-remote-https /usr/bin/python3 /bin/bash"
     programs="$programs /usr/bin/sudo $(ls /usr/libexec/sudo/*.so /lib/*/security/pam_permit.so)"
     libraries=$(ldd $programs $(command -v node) $python/lib-dynload/* | grep -o '[[:space:]]/[^ ]*' | sort -u)
-    for file in $programs $libraries; do install -D $file .$file; done
+    for file in $programs $libraries /etc/ld.so.cache; do install -D $file .$file; done
     install -D $(command -v node) usr/bin/node
     # Debian's Node loads some of its own modules from files.
     modules=$(ls -d /usr/share/nodejs/acorn* /usr/share/nodejs/cjs-* /usr/share/nodejs/undici* \

@@ -13,6 +13,8 @@ from .session import BRIEF_OUTAGE_S, Session, connect, download
 from .summary import Summary
 from .values import decode_record
 
+# Its types stay in quotes, or `inspect.signature` would fail in a notebook.
+# ruff: noqa: UP037
 if TYPE_CHECKING:
     import pandas
 
@@ -26,7 +28,7 @@ QUOTED_LINES = 20
 class Run:
     """A run with rows, from `batch` or `get_run`. Each method asks the coordinator, so it sees a later retry too."""
 
-    def __init__(self, endpoint: Endpoint, run: str, step: str, frame: pandas.DataFrame | None = None) -> None:
+    def __init__(self, endpoint: Endpoint, run: str, step: str, frame: "pandas.DataFrame | None" = None) -> None:
         self.id = run
         self.step = step
         """The step whose results are read."""
@@ -39,7 +41,7 @@ class Run:
     def __repr__(self) -> str:
         return f"<Run {self.url}>"
 
-    def to_pandas(self, *, partial: bool = False) -> pandas.DataFrame:
+    def to_pandas(self, *, partial: bool = False) -> "pandas.DataFrame":
         """Returns one line for each row and repeat, in the order of the rows.
 
         `passed` is NA for a row without a score, so its mean is the pass rate. The command's values are the columns

@@ -150,8 +150,6 @@ impl Puller {
         let Some(credentials) = credentials::find(&self.config_dir, &reference.registry).await else {
             return (client, false);
         };
-        // Set the authentication header here, because bollard's own header has the wrong base64 alphabet for some
-        // passwords.
         let client = client.with_request_modifier(move |mut request| {
             if let Ok(value) = credentials.header().parse() {
                 request.headers_mut().insert("X-Registry-Auth", value);
