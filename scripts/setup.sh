@@ -435,9 +435,9 @@ install_gradle() {
 # Downloads what the benchmark's steps unpack and test (tests/bench/packages.rs). Django needs the last two wheels. The
 # others are never imported, so every machine takes them for the same version of Python.
 download_bench_packages() {
-    local dir=$cache/bench-packages django=django==5.2.7
+    local dir=$cache/bench-packages django=django==6.1.4
     local more=duckdb==1.3.2 # brings the row `actions` to 300 MB
-    local -a wheels=(numpy==2.2.6 scipy==1.15.3 pandas==2.2.3 sympy==1.14.0 asgiref==3.9.1 sqlparse==0.5.3)
+    local -a wheels=(numpy==2.2.6 scipy==1.15.3 pandas==2.2.3 sympy==1.14.0 asgiref==3.14.1 sqlparse==0.6.1)
     local -a pip=("$cache/web/bin/pip" download --quiet --disable-pip-version-check --no-deps)
     if [ "$(cat "$dir/wanted" 2>/dev/null)" = "$django ${wheels[*]} $more" ]; then return; fi
     say "downloading $django ${wheels[*]} from PyPI into $dir"

@@ -77,7 +77,9 @@ const fn with_python(name: &'static str, title: &'static str) -> Figure {
 }
 
 const fn in_two_steps(name: &'static str, title: &'static str) -> Figure {
-    Figure { baseline: "the same rows in one step", ..figure(name, title, 0.75) }
+    let limit =
+        "Each row has a second step to plan and record, and a snapshot that is flushed to disk and later deleted";
+    Figure { baseline: "the same rows in one step", limit: Some(limit), ..figure(name, title, 0.75) }
 }
 
 impl Row for Batch {
