@@ -6,7 +6,7 @@ import re
 import pytest
 
 from tests.harness import ADMIN, BUSYBOX, ROOT, certificate, shell
-from tests.harness.engines import newer_programs
+from tests.harness.engines import in_store, newer_programs, snapshots
 
 from .disks import own_host
 
@@ -66,7 +66,9 @@ BUILD = f"""
     python=$(/usr/bin/python3 -c 'import os; print(os.path.dirname(os.__file__))')
     programs="$(command -v curl) $(command -v git) $(git --exec-path)/git-remote-https /usr/bin/python3 /bin/bash"
     programs="$programs /usr/bin/sudo $(ls /usr/libexec/sudo/*.so /lib/*/security/pam_permit.so)"
-    libraries=$(ldd $programs $(command -v node) $python/lib-dynload/* | grep -o '[[:space:]]/[^ ]*' | sort -u)
+    jlink --add-modules java.naming,java.security.jgss,java.xml,jdk.crypto.ec,jdk.unsupported --output jdk
+    others="$(command -v node) jdk/lib/server/libjvm.so $python/lib-dynload/*"
+    libraries=$(ldd $programs $others | grep -o '[[:space:]]/[^ ]*' | sort -u)
     for file in $programs $libraries /etc/ld.so.cache; do install -D $file .$file; done
     install -D $(command -v node) usr/bin/node
     # Debian's Node loads some of its own modules from files.
@@ -77,7 +79,6 @@ BUILD = f"""
     git init -q --bare repository; git -C repository update-server-info
     cp /usr/share/python-wheels/pip-*.whl pip.whl; python3 -m zipfile -c repository/a-1-py3-none-any.whl a-1.dist-info
     javac Get.java
-    jlink --add-modules java.naming,java.security.jgss,java.xml,jdk.crypto.ec,jdk.unsupported --output jdk
     mkdir -p usr/local/bin; ln -s /jdk/bin/java usr/local/bin; cp -rL /usr/share/maven .
     store="keytool -importcert -noprompt -storepass password"
     rm -f jdk/lib/security/cacerts; $store -file public/ca.pem -storetype jks -keystore jdk/lib/security/cacerts
@@ -179,7 +180,7 @@ def test_java_keeps_the_authorities_that_it_had(operator, env, others):
 def test_a_sandbox_trusts_it_under_sudo_before_and_after_a_snapshot(operator, company):
     operator.coordinator().worker(ADMIN, "--slots", "2")
     sandbox = operator.ok("sandbox", "create", IMAGE, "--network", "none").split()[-1]
-    before = images()
+    before = snapshots()
 
     def check(sandbox, *clients):
         text = operator.ok("sandbox", "exec", sandbox, "--", "sudo", "/check", "sudo", *clients)
@@ -187,7 +188,10 @@ def test_a_sandbox_trusts_it_under_sudo_before_and_after_a_snapshot(operator, co
 
     check(sandbox, *CLIENTS)
     operator.api("POST", f"/e2b/sandboxes/{sandbox}/snapshots", ADMIN, {"X-API-Key": ADMIN}, json={}).raise_for_status()
-    assert_no_trace(images() - before, company)
+    assert snapshots() - before
+    line = (company / "ca.pem").read_text().splitlines()[1]
+    search = f'cd layers; find */fs -name "*longshore*"; grep -rlF -e {line} -e SSL_CERT_FILE */fs || true'
+    assert in_store(search) == ""
     check(sandbox, "curl")
     fork = operator.ok("sandbox", "fork", sandbox).split()[-1]
     check(fork, "curl")
