@@ -192,6 +192,8 @@ def test_a_sandbox_trusts_it_under_sudo_before_and_after_a_snapshot(operator, co
     line = (company / "ca.pem").read_text().splitlines()[1]
     search = f'cd layers; find */fs -name "*longshore*"; grep -rlF -e {line} -e SSL_CERT_FILE */fs || true'
     assert in_store(search) == ""
+    records = in_store("cat layers/*/record")
+    assert "/dev/longshore" not in records and "SSL_CERT_FILE" not in records
     check(sandbox, "curl")
     fork = operator.ok("sandbox", "fork", sandbox).split()[-1]
     check(fork, "curl")
