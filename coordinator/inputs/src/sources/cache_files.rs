@@ -106,8 +106,8 @@ pub(super) fn paths(
     Ok(paths)
 }
 
-/// Calls `found` for each matching file, in a fixed order. `found` gets the name that matched the pattern, and the file's
-/// path on disk. A file that `sources` leave out because Git ignores it does not match.
+/// Calls `found` for each matching file, in a fixed order. `found` gets the name that matched the pattern, and the
+/// file's path on disk. A file that `sources` leave out because Git ignores it does not match.
 fn each_match(
     pattern: &str,
     base: &Directory,
@@ -142,26 +142,18 @@ fn each_match(
                 && (!may_lead_outside || base.follow(entry.path()).is_ok()))
     };
 
-    let mut starts = vec![root.clone()];
-    while let Some(start) = starts.pop() {
-        for entry in walk::below(&start).follow_links(true).sort_by_file_name().into_iter().filter_entry(is_wanted) {
-            base.spend(ENTRY_COST).map_err(|error| error.to_string())?;
-            let file = match entry {
-                Err(error) if error.loop_ancestor().is_some() => {
-                    // A link to a directory above the start counts as a loop too, but leads to files not yet seen.
-                    let is_above = error.loop_ancestor().is_some_and(|target| !target.starts_with(&start));
-                    starts.extend(error.path().filter(|_| is_above).map(Path::to_owned));
-                    continue;
-                }
-                // In an untrusted project, skip the entry. The error comes from a link that leads outside the project.
-                Err(_) if base.is_bounded() => continue,
-                Err(error) if error.io_error().is_some_and(|error| error.kind() == io::ErrorKind::NotFound) => continue,
-                entry => entry.map_err(|error| walk::failure(error).to_string())?.into_path(),
-            };
-            if matches(&file) && file.is_file() && !is_left_out(base, sources, &file) {
-                let name = [fixed.as_bytes(), below(&file).as_os_str().as_bytes()].concat();
-                found(&name, &file).map_err(|error| format!("{} cannot be read: {error}", file.display()))?;
-            }
+    for entry in walk::through_links(&root, is_wanted) {
+        base.spend(ENTRY_COST).map_err(|error| error.to_string())?;
+        let file = match entry {
+            // In an untrusted project, skip the entry. The error comes from a link that leads outside the project.
+            Err(_) if base.is_bounded() => continue,
+            Err(error) if error.loop_ancestor().is_some() => continue,
+            Err(error) if error.io_error().is_some_and(|error| error.kind() == io::ErrorKind::NotFound) => continue,
+            entry => entry.map_err(|error| walk::failure(error).to_string())?.into_path(),
+        };
+        if matches(&file) && file.is_file() && !is_left_out(base, sources, &file) {
+            let name = [fixed.as_bytes(), below(&file).as_os_str().as_bytes()].concat();
+            found(&name, &file).map_err(|error| format!("{} cannot be read: {error}", file.display()))?;
         }
     }
     Ok(())

@@ -150,6 +150,7 @@ impl Puller {
         let Some(credentials) = credentials::find(&self.config_dir, &reference.registry).await else {
             return (client, false);
         };
+        // bollard's own type for credentials shows the password in its `Debug`.
         let client = client.with_request_modifier(move |mut request| {
             if let Ok(value) = credentials.header().parse() {
                 request.headers_mut().insert("X-Registry-Auth", value);
