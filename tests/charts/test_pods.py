@@ -7,6 +7,7 @@ import pytest
 import requests
 
 from tests.harness import AS_ROOT, docker, services, until
+from tests.harness.engines import without_helpers
 
 from . import guide
 from .chart import HERE, render, texts_of, value_set
@@ -61,7 +62,7 @@ def test_a_replaced_worker_finishes_its_step_and_takes_no_other(install, site):
     until("the slot is busy", lambda: client.objects("workers")[0]["slots_free"] == 0)
     waiting = client.submit({"run": "true"})
     names = docker("ps", "--format", "{{.Names}}", "--filter", f"name=longshore.{before['worker']}.").split()
-    [container] = [name for name in names if ".net." not in name and not name.endswith(".mount")]
+    [container] = without_helpers(names)
     docker("exec", "--detach", container, "touch", "/tmp/go")
     assert old.exit_code() == 0
     assert len(client.objects("watch", running)[-1]["steps"][0]["attempts"]) == 1

@@ -26,6 +26,11 @@ def in_store(script, run=docker):
     return run("run", "--rm", "--network", "none", *store, BUSYBOX, "sh", "-ec", script)
 
 
+def without_helpers(names):
+    """Leaves out a worker's own containers: those that keep its networks ready or route them, and its mounter."""
+    return [name for name in names if ".net." not in name and not name.endswith((".route", ".mount"))]
+
+
 def snapshots():
     """The first Engine's snapshots of both kinds."""
     images = docker("images", "--format", "{{.Repository}}:{{.Tag}}", "longshore/*")

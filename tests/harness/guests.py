@@ -17,6 +17,7 @@ import requests
 from requests.adapters import BaseAdapter
 
 from . import check
+from .engines import without_helpers
 from .machine import ROOT, TARGET, as_root
 from .wait import TIMEOUT_S, until
 
@@ -106,10 +107,9 @@ class Guest:
         # `docker exec` would not do. A supervisor that exits kills every process in its container, and AppArmor would
         # deny that signal to runc.
         names = self.run("docker ps --filter 'name=^longshore\\.' --format '{{.Names}}'").split()
-        for name in names:
-            if ".net." not in name and not name.endswith((".route", ".mount")):
-                # A container of an earlier step may have gone in the meantime.
-                self.call(f"touch /proc/$(docker inspect --format '{{{{.State.Pid}}}}' {name})/root/go")
+        for name in without_helpers(names):
+            # A container of an earlier step may have gone in the meantime.
+            self.call(f"touch /proc/$(docker inspect --format '{{{{.State.Pid}}}}' {name})/root/go")
 
     def check_waiting_step_passed_at_once(self) -> None:
         self.run("longshore watch last")

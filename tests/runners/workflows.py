@@ -13,6 +13,7 @@ from tests.forge.fleet import Coordinator, Fleet
 from tests.forge.gitea import PASSWORD, Gitea, Repository
 from tests.forge.relay import Relay
 from tests.harness import ADMIN, CACHE, docker, services, until
+from tests.harness.engines import without_helpers
 
 # An address of this network namespace's loopback. In a sandbox, 127.0.0.1 would be the sandbox itself.
 HOST = "192.0.2.1"
@@ -40,9 +41,7 @@ def add_address():
 
 
 def containers(engine=None):
-    """All but a worker's own: those that keep its networks ready, and its mounter."""
-    names = docker("ps", "--all", "--format", "{{.Names}}", engine=engine).split()
-    return [it for it in names if ".net." not in it and not it.endswith(".mount")]
+    return without_helpers(docker("ps", "--all", "--format", "{{.Names}}", engine=engine).split())
 
 
 def start_gitea(folder):
