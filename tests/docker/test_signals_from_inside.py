@@ -77,7 +77,9 @@ def test_pkill_and_a_pidfd_spare_the_program_of_a_container_without_new_privileg
     how = {"detach": True, "user": account, "security_opt": ["no-new-privileges"]}
     box = DockerClient(fleet.serve()).containers.run(host_image("sandbox"), "sleep 600", **how)
     pid = box.exec_run("pgrep sleep").output
-    by_pidfd = f"import os, signal; signal.pidfd_send_signal(os.pidfd_open({int(pid)}), 9)"
+    # pidfd_open and pidfd_send_signal, which a Python that was built for old kernels lacks.
+    calls = f"call(424, call(434, {int(pid)}, 0), 9, None, 0)"
+    by_pidfd = f"import ctypes; call = ctypes.CDLL(None).syscall; assert {calls} == 0"
     # The image has `pgrep`, which is `pkill` under that name.
     pkill = ["bash", "-c", 'exec -a pkill pgrep "$@"', "-"]
     for command in [[*pkill, "sleep"], [*pkill, "-9", "sleep"], ["python3", "-c", by_pidfd]]:
