@@ -107,6 +107,7 @@ class Host:
     def wait_for_removals(self):
         containers = ["ps", "--all", "--quiet", "--filter", r"name=\.[0-9a-f]{32}\."]
         until("the steps' containers are gone", lambda: not self.docker(*containers))
+        until("their files are gone", lambda: not self.stored("holders"))
 
     def containers(self, *flags):
         """Docker 20.10 can go on listing a container that it has removed at its start, but without a name."""
