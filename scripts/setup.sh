@@ -410,16 +410,16 @@ download_ci_packages() {
 
 # The steps of tests/init have no Internet. Their Python is Debian's, so the wheels are for that version.
 download_init_packages() {
-    local dir=$cache/init-packages version
+    local dir=$cache/init-packages
     local -a wheels=(pytest==9.2.0 setuptools==80.9.0 pip==25.2 uv==0.9.5 poetry==2.2.1 tox==4.30.3 wheel==0.45.1)
     wheels+=(colorama==0.4.6) # uv also locks what pytest needs on Windows
     local -a tarballs=(pnpm@10.18.3 yarn@1.22.22 @yarnpkg/cli-dist@4.10.3)
     if [ "$(cat "$dir/wanted" 2>/dev/null)" = "${wheels[*]} ${tarballs[*]}" ]; then return; fi
     say "downloading ${wheels[*]} from PyPI and ${tarballs[*]} from npm into $dir"
     rm -rf "$dir"
-    version=$(/usr/bin/python3 -c 'import platform; print(platform.python_version())')
-    "$cache/security/bin/pip" download --quiet --disable-pip-version-check --dest "$dir" --only-binary :all: \
-        --python-version "$version" "${wheels[@]}"
+    # With --python-version, pip would leave out what only that version needs.
+    "$cache/security/bin/pip" --python /usr/bin/python3 download --quiet --disable-pip-version-check --dest "$dir" \
+        --only-binary :all: "${wheels[@]}"
     npm pack --silent --pack-destination "$dir" "${tarballs[@]}" >/dev/null
     echo "${wheels[*]} ${tarballs[*]}" >"$dir/wanted"
 }

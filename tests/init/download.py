@@ -17,14 +17,14 @@ import projects
 from releases import JAVA_OPTIONS, PROJECTS
 
 FOLDER, DEBIAN = Path(sys.argv[1]), sys.argv[2].rstrip("/")
-PIP = [sys.executable, "-m", "pip", "download", "--quiet", "--disable-pip-version-check"]
+PIP = [sys.executable, "-m", "pip", "--python", "/usr/bin/python3", "download"]
+PIP += ["--quiet", "--disable-pip-version-check"]
 MAVEN = ["/usr/share/maven/bin/mvn", "--batch-mode", "--quiet", f"-Dmaven.repo.local={FOLDER}/maven"]
 MAVEN += ["-Dmaven.test.failure.ignore"]
 ENV = os.environ | {"GOMODCACHE": f"{FOLDER}/go", "GOFLAGS": "-modcacherw", "npm_config_cache": f"{FOLDER}/npm"}
 ENV["JAVA_TOOL_OPTIONS"] = JAVA_OPTIONS
 # The images have Debian's Maven, JDK and Python, and what a project needs depends on their versions.
 ENV["JAVA_HOME"] = str(Path("/usr/bin/javac").resolve().parents[1])
-PYTHON = Path("/usr/bin/python3").resolve().name.removeprefix("python")
 
 
 def run(*command, cwd, **variables):
@@ -72,8 +72,7 @@ def fetch_dependencies(language, source):
     with tempfile.TemporaryDirectory() as name:
         work = shutil.copytree(source, Path(name) / "project")
         if language == "python" and (work / "requirements/tests.txt").exists():
-            wheels = ["--only-binary", ":all:", "--python-version", PYTHON, "--dest", FOLDER / "wheels"]
-            run(*PIP, *wheels, "-r", "requirements/tests.txt", cwd=work)
+            run(*PIP, "--only-binary", ":all:", "--dest", FOLDER / "wheels", "-r", "requirements/tests.txt", cwd=work)
         elif language == "node":
             run("npm", "install", "--silent", "--ignore-scripts", "--no-audit", cwd=work)
         elif language == "rust":
