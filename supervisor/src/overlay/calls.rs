@@ -63,6 +63,7 @@ enum HolderCall {
     /// The dump follows the call.
     Restore,
     List,
+    LostLayer,
     Resolve,
     Freeze {
         layer: String,
@@ -181,6 +182,11 @@ impl LayerStore {
         self.call(&Call::OfHolder(holder, HolderCall::List))
     }
 
+    /// A layer that somebody has deleted below a container's root, even if the store has got another copy since.
+    pub fn lost_layer(self, holder: String) -> io::Result<Option<String>> {
+        self.call(&Call::OfHolder(holder, HolderCall::LostLayer))
+    }
+
     /// Replaces what a container has written by a copy in which each renamed directory has all of its files. Only a
     /// [helper](super::helper) can do that. No command may run on the container's current root afterwards.
     pub fn resolve(self, holder: String) -> io::Result<()> {
@@ -258,6 +264,7 @@ fn serve_holder(holder: &Holder, call: HolderCall, worker: &mut Connection) -> i
             worker.reply(restored)
         }
         HolderCall::List => worker.reply((!holder.is_frozen()).then(|| Listing::of(&holder.upper())).transpose()),
+        HolderCall::LostLayer => worker.reply(holder.lost_layer()),
         HolderCall::Resolve => worker.reply(resolve(holder)),
         HolderCall::Freeze { layer, boot, how } => worker.reply(holder.freeze(&layer, &boot, how)),
         HolderCall::Survey => worker.reply(holder.files().and_then(|files| Survey::of(&files))),

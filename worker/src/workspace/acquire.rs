@@ -75,6 +75,10 @@ impl Workspace {
             if context.retrying("snapshot_exists", || context.engine.snapshot_exists(&id)).await? {
                 return found("snapshot", Inherited::Snapshot(Box::new(fork)));
             }
+            if context.snapshots.has(&id) {
+                // Nobody has removed it, so it has lost a layer, which running steps may be using.
+                context.host_disk.image_lost.send_replace(());
+            }
             context.snapshots.remove(&id);
         }
         found("lost", Inherited::Lost)

@@ -136,6 +136,21 @@ impl Holder {
         Ok(read::<Stack>(&self.path("below"))?.map_or_default(|below| below.layers))
     }
 
+    /// Returns a layer below the upper directory that somebody has deleted. A new copy with the same id does not count,
+    /// because an overlay that is mounted still has the deleted directory.
+    pub(in crate::overlay) fn lost_layer(&self) -> io::Result<Option<String>> {
+        let inode = |file: &Path| if_there(fs::metadata(file)).map(|about| about.map(|about| about.ino()));
+        let mut link = self.path("below");
+        for id in self.layers_below()?.into_iter().rev() {
+            let record = self.store.record(&id)?;
+            if !self.store.files(&id)?.exists() || inode(&link)? != inode(&record)? {
+                return Ok(Some(id));
+            }
+            link = record.with_file_name("below");
+        }
+        Ok(None)
+    }
+
     /// Copies the upper directory by a [`Dump`], and returns the copy's path.
     pub(in crate::overlay) fn copy_upper(&self, is_exact: bool, merged: Option<&Path>) -> io::Result<PathBuf> {
         let (upper, copy) = (self.upper(), self.path("copy"));

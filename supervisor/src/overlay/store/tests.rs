@@ -55,6 +55,21 @@ fn a_layer_stays_while_a_name_a_layer_or_a_holder_needs_it() {
 }
 
 #[test]
+fn a_deleted_layer_stays_lost_for_a_running_step_when_the_store_gets_it_again() {
+    for (deleted, below) in [("a", None), ("b", Some("a"))] {
+        let (_directory, store) = store();
+        snapshot(&store, "longshore/w:a", "a", None);
+        snapshot(&store, "longshore/w:b", "b", Some("a"));
+        let running = written(&store, "running", Some("b"));
+        assert_eq!(running.lost_layer().unwrap(), None);
+        fs::remove_dir_all(store.entry("layers", deleted).unwrap()).unwrap();
+        assert_eq!(running.lost_layer().unwrap().as_deref(), Some(deleted));
+        snapshot(&store, "longshore/w:again", deleted, below);
+        assert_eq!(running.lost_layer().unwrap().as_deref(), Some(deleted));
+    }
+}
+
+#[test]
 fn a_repeated_snapshot_has_the_files_of_the_first_try() {
     let (_directory, store) = store();
     let holder = written(&store, "h", None);

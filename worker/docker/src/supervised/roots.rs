@@ -66,8 +66,6 @@ pub(crate) struct Rooted {
     pub(crate) base: String,
     /// A name that always means that image, if one is known.
     pub(crate) base_name: Option<String>,
-    /// The top layer of the store below its root, if this process has given it that root.
-    layer: Option<String>,
     /// Whether a snapshot has taken its files, and it has got no others yet.
     pub(crate) is_sealed: bool,
     /// Whether its image is known to have the tag that keeps it for the layers on it.
@@ -140,15 +138,7 @@ impl Supervisors {
         let own = self.begun()?.files.dir(container);
         let volumes = supervised.image.volumes.iter().map(PathBuf::from);
         let all_points = mount_points.iter().map(|path| Path::new("/").join(path)).chain(volumes).collect();
-        let rooted = Rooted {
-            holder,
-            base: base.id.clone(),
-            base_name,
-            layer: layer.clone(),
-            mount_points,
-            user,
-            ..Rooted::default()
-        };
+        let rooted = Rooted { holder, base: base.id.clone(), base_name, mount_points, user, ..Rooted::default() };
         let describe = move || -> io::Result<_> {
             let overlay = Overlay::of(supervised.pid, supervised.layer.as_deref())?;
             overlay.check_plain()?;
@@ -194,10 +184,9 @@ impl Supervisors {
         user: Option<&str>,
     ) -> Result<(), EngineError> {
         let container = container.as_str();
-        let top = layer.clone();
-        let parents = self.with_root(container, |root| root.switch(top)).await?;
+        let parents = self.with_root(container, |root| root.switch(layer)).await?;
         let user = unprivileged(user, self.connected(container)?.image.user.as_deref()).map(str::to_owned);
-        self.change_rooted(container, |rooted| (rooted.is_sealed, rooted.layer, rooted.user) = (false, layer, user));
+        self.change_rooted(container, |rooted| (rooted.is_sealed, rooted.user) = (false, user));
         self.adjust_root(container, parents).await
     }
 
@@ -239,11 +228,11 @@ impl Supervisors {
         }
     }
 
-    /// Names the stack below a container's root, if somebody has deleted one of its layers.
+    /// Names a layer of the store below a container's root that somebody has deleted.
     pub(super) async fn lost_stack(&self, container: &str) -> Option<String> {
-        let layer = self.rooted(container)?.layer?;
-        let name = format!("{layer} in the volume {STORE_VOLUME}, or one below it");
-        self.in_store(|store| store.find_layer(layer)).await.ok()?.is_none().then_some(name)
+        let holder = self.rooted(container)?.holder;
+        let layer = self.in_store(|store| store.lost_layer(holder)).await.ok()??;
+        Some(format!("{layer} in the volume {STORE_VOLUME}"))
     }
 
     pub(crate) fn rooted(&self, container: &str) -> Option<Rooted> {
