@@ -16,12 +16,9 @@ pub fn longshore() -> &'static Path {
             return built.into();
         }
         let test = std::env::current_exe().expect("a running test has a path");
-        // Find the profile's directory, which is one or two levels above this program: …/target/dist/longshore-bench or
-        // …/target/debug/deps/faults-0123.
-        let mut profile_dir = test.parent().expect("a program lies in a directory").to_owned();
-        if profile_dir.ends_with("deps") {
-            profile_dir.pop();
-        }
+        // How deep a program lies in its profile's directory depends on its kind and on cargo's version.
+        let profile_dir = test.ancestors().find(|dir| dir.join(".cargo-lock").exists());
+        let profile_dir = profile_dir.expect("cargo has built this program");
         build(profile_dir.file_name().expect("it has the name of its profile"));
         profile_dir.join("longshore")
     })
