@@ -175,7 +175,9 @@ impl Fleet {
     /// minutes (P17).
     pub fn remove_containers_of(&self, name: &str, worker: &WorkerId) {
         let engine = self.engine_of(name);
-        for container in containers(engine, &format!("longshore.{worker}.")) {
+        // The Engine is removing the mounter, which has ended with its worker.
+        let all = containers(engine, &format!("longshore.{worker}."));
+        for container in all.into_iter().filter(|name| *name != format!("longshore.{worker}.mount")) {
             docker(engine, &["rm", "--force", "--volumes", &container]);
         }
     }

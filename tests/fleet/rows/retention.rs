@@ -40,7 +40,8 @@ const WAL_KIB_MAX: u64 = 18 * 1024;
 /// exceed this allowance.
 const PAGES_KIB_SLACK: u64 = 128;
 
-/// A worker appends to `records.log`, and rewrites it at 1 MiB. The margin allows for the last append.
+/// A worker appends to `records.log`, and rewrites it at 1 MiB. The `changes` of a store of layers start over at that
+/// size too. The margin allows for the last append.
 const RECORDS_KIB_MAX: u64 = 1024 + 16;
 
 pub(super) async fn disk_use() -> String {
@@ -107,7 +108,7 @@ struct Usage {
     /// The size of the database once its write-ahead log is applied, free pages included.
     pages_kib: u64,
     wal_kib: u64,
-    /// The largest `records.log`.
+    /// The largest `records.log` or `changes`.
     records_kib: u64,
 }
 
@@ -121,8 +122,10 @@ async fn measure(scenario: &Scenario) -> Usage {
     coordinator.retain(|path, _| !is(path, "db"));
     let mut workers = sizes(&HOSTS.map(|host| fleet.worker_state(host).to_owned()));
     let records = workers.extract_if(.., |path, _| path.ends_with("records.log"));
-    let records_kib = records.map(|(_, kib)| kib).max().unwrap_or(0);
-    let files = [("Engines", sizes(&HOSTS.map(root))), ("workers", workers), ("blobs and logs", coordinator)];
+    let mut engines = sizes(&HOSTS.map(root));
+    let changes = engines.extract_if(.., |path, _| path.ends_with("longshore-layers/_data/changes"));
+    let records_kib = records.chain(changes).map(|(_, kib)| kib).max().unwrap_or(0);
+    let files = [("Engines", engines), ("workers", workers), ("blobs and logs", coordinator)];
 
     let mut database = open_sqlite(&fleet.coordinator_state()).await;
     let tables = sqlx::query_scalar("SELECT name FROM sqlite_schema WHERE type = 'table'");
