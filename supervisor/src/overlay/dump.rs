@@ -13,7 +13,7 @@ use rustix::fs::{SeekFrom, seek};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
-use super::tree::{self, Archive, Content, LayerFile, OPAQUE};
+use super::tree::{self, Archive, Content, LayerFile, Merged, OPAQUE};
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -105,7 +105,7 @@ impl<W: Write> Archive for Dump<W> {
 
 impl<W: Write> Dump<W> {
     /// The arguments are those of [`tree::read`].
-    pub(super) fn write_layer(mut self, layer: &Path, merged: Option<&Path>) -> io::Result<()> {
+    pub(super) fn write_layer(mut self, layer: &Path, merged: Option<&Merged>) -> io::Result<()> {
         tree::read(layer, merged, &mut self)?;
         self.write(&Item::End)?;
         self.out.flush()

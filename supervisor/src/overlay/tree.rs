@@ -3,8 +3,8 @@
 //! The files come from an untrusted step, and a sandbox may even be changing them. So no path is followed through a
 //! link, and a file is opened only by the descriptor that has shown it to be a directory or a regular file.
 
-use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ffi::OsString;
 use std::fs::{self, File, Metadata};
 use std::io;
@@ -64,30 +64,46 @@ pub(super) trait Archive {
     fn leave(&mut self, directory: &LayerFile) -> io::Result<()>;
 }
 
+/// An overlay that has a layer on top. A directory that the layer has renamed is read there, and passed on as one that
+/// hides the layers below.
+pub(super) struct Merged {
+    pub(super) root: File,
+    /// By directory, the further entries of lower layers that are passed on as if the layer had them.
+    pub(super) lifted: HashMap<PathBuf, HashSet<OsString>>,
+}
+
+/// Where a file is read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    Layer,
+    /// In the overlay, with all that is below it.
+    Renamed,
+    /// In the overlay, with only the [lifted](Merged::lifted) entries below it.
+    Lifted,
+}
+
 enum Todo {
-    /// A path within the layer, and whether it is read from the merged overlay.
-    Add(PathBuf, bool),
+    /// A path within the layer.
+    Add(PathBuf, Source),
     Leave(Box<LayerFile>),
 }
 
-/// Passes everything in a layer to `archive`, except for sockets. `merged` is an overlay that has this layer on top. A
-/// renamed directory is read there, and passed on as one that hides the layers below.
-pub(super) fn read(layer: &Path, merged: Option<&Path>, archive: &mut impl Archive) -> io::Result<()> {
-    let (layer, merged) = (File::open(layer)?, merged.map(File::open).transpose()?);
+/// Passes everything in a layer to `archive`, except for sockets. Without `merged`, a renamed directory is an error.
+pub(super) fn read(layer: &Path, merged: Option<&Merged>, archive: &mut impl Archive) -> io::Result<()> {
     let (todo, linked, buffer) = (Vec::new(), HashMap::new(), vec![0; ATTRIBUTE_BYTES_MAX]);
-    let mut tree = Tree { layer, merged, todo, linked, buffer };
-    tree.enter(Path::new(""), false)?;
+    let mut tree = Tree { layer: File::open(layer)?, merged, todo, linked, buffer };
+    tree.enter(Path::new(""), Source::Layer)?;
     while let Some(next) = tree.todo.pop() {
         match next {
             Todo::Leave(directory) => archive.leave(&directory)?,
-            Todo::Add(path, is_merged) => {
-                let (file, is_merged) = tree.describe(&path, is_merged)?;
+            Todo::Add(path, source) => {
+                let (file, source) = tree.describe(&path, source)?;
                 if !file.about.file_type().is_socket() {
                     archive.add(&file)?;
                 }
                 if file.about.is_dir() {
                     tree.todo.push(Todo::Leave(Box::new(file)));
-                    tree.enter(&path, is_merged)?;
+                    tree.enter(&path, source)?;
                 }
             }
         }
@@ -95,9 +111,9 @@ pub(super) fn read(layer: &Path, merged: Option<&Path>, archive: &mut impl Archi
     Ok(())
 }
 
-struct Tree {
+struct Tree<'a> {
     layer: File,
-    merged: Option<File>,
+    merged: Option<&'a Merged>,
     /// A stack, because a step chooses the depth of the tree.
     todo: Vec<Todo>,
     /// The first path of each inode that has several.
@@ -105,28 +121,32 @@ struct Tree {
     buffer: Vec<u8>,
 }
 
-impl Tree {
-    fn find(&self, path: &Path, is_merged: bool) -> io::Result<(File, PathBuf)> {
-        pin(self.merged.as_ref().filter(|_| is_merged).unwrap_or(&self.layer), path)
+impl Tree<'_> {
+    fn find(&self, path: &Path, source: Source) -> io::Result<(File, PathBuf)> {
+        pin(self.merged.filter(|_| source != Source::Layer).map_or(&self.layer, |merged| &merged.root), path)
     }
 
-    fn enter(&mut self, directory: &Path, is_merged: bool) -> io::Result<()> {
-        let (_handle, pinned) = self.find(directory, is_merged)?;
-        let names = fs::read_dir(pinned)?.map(|entry| Ok(entry?.file_name()));
-        let mut names = names.collect::<io::Result<Vec<_>>>()?;
-        names.sort_unstable();
-        self.todo.extend(names.into_iter().rev().map(|name| Todo::Add(directory.join(name), is_merged)));
+    fn enter(&mut self, directory: &Path, source: Source) -> io::Result<()> {
+        let lifted = self.merged.and_then(|merged| merged.lifted.get(directory)).into_iter().flatten();
+        let mut names: BTreeMap<_, _> = lifted.map(|name| (name.clone(), Source::Lifted)).collect();
+        if source != Source::Lifted {
+            let (_handle, pinned) = self.find(directory, source)?;
+            for entry in fs::read_dir(pinned)? {
+                names.insert(entry?.file_name(), source);
+            }
+        }
+        self.todo.extend(names.into_iter().rev().map(|(name, source)| Todo::Add(directory.join(name), source)));
         Ok(())
     }
 
-    /// Also returns whether what is below the file must be read from the merged overlay.
-    fn describe(&mut self, path: &Path, is_merged: bool) -> io::Result<(LayerFile, bool)> {
-        let (handle, pinned) = self.find(path, is_merged)?;
+    /// Also returns where the files below it are read.
+    fn describe(&mut self, path: &Path, mut source: Source) -> io::Result<(LayerFile, Source)> {
+        let (handle, pinned) = self.find(path, source)?;
         let about = handle.metadata()?;
         let mut attributes = self.attributes(&pinned)?;
-        let is_renamed = self.merged.is_some() && about.is_dir() && attributes.remove(REDIRECT).is_some();
-        if is_renamed {
+        if self.merged.is_some() && about.is_dir() && attributes.remove(REDIRECT).is_some() {
             attributes.insert(OPAQUE.to_vec(), b"y".to_vec());
+            source = Source::Renamed;
         }
         let name = path.file_name().unwrap_or_default();
         if Contents::is_reserved(name.as_bytes()) || INDIRECT.iter().any(|name| attributes.contains_key(*name)) {
@@ -142,7 +162,7 @@ impl Tree {
         } else {
             Content::None
         };
-        Ok((LayerFile { path: path.to_owned(), about, attributes, content }, is_merged || is_renamed))
+        Ok((LayerFile { path: path.to_owned(), about, attributes, content }, source))
     }
 
     fn earlier_link(&mut self, path: &Path, about: &Metadata) -> Option<PathBuf> {

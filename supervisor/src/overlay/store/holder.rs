@@ -28,6 +28,7 @@ use super::{Base, Stack, Store, if_new, if_there, read, unix_ms};
 use crate::files;
 use crate::overlay::dump::Dump;
 use crate::overlay::restore::restore;
+use crate::overlay::tree::Merged;
 
 /// What a pipe holds.
 const PIPE_BYTES: usize = 64 * 1024;
@@ -152,7 +153,7 @@ impl Holder {
     }
 
     /// Copies the upper directory by a [`Dump`], and returns the copy's path.
-    pub(in crate::overlay) fn copy_upper(&self, is_exact: bool, merged: Option<&Path>) -> io::Result<PathBuf> {
+    pub(in crate::overlay) fn copy_upper(&self, is_exact: bool, merged: Option<&Merged>) -> io::Result<PathBuf> {
         let (upper, copy) = (self.upper(), self.path("copy"));
         self.delete("copy")?;
         fs::create_dir(&copy)?;

@@ -82,15 +82,15 @@ async fn the_mounter_keeps_layers() {
     children_get_the_files_before_and_after_they_are_copied(by_mounter().await).await;
 }
 
-/// Prints the files, and whether two pairs of names still have one inode each.
-const LOOK_AT_RENAMED: &str = "stat -c '%n %F %a %u %h %y' $(find /new /c /second | sort); md5sum /c/file
-    [ ! -e /a ]; [ ! -e /b ]; [ /new/fresh -ef /second ]; [ /c/one -ef /c/two ]; [ -k /new/tmp ]";
+/// Prints the files, and checks that the names of each hard link still have one inode.
+const LOOK_AT_RENAMED: &str = "set -e; stat -c '%n %F %a %u %h %y' $(find /new /c /second /far | sort); md5sum /c/file
+    [ ! -e /a ]; [ ! -e /b ]; [ /new/fresh -ef /second ]; [ /c/one -ef /c/two ]; [ -k /new/tmp ]
+    [ /c/file -ef /link ]; [ /c/file -ef /far/away/link ]; stat -c '%n %a %y' /far /far/away";
 
 /// The step's own view is the oracle. A file's inode shows that `mv` has not fallen back to copying.
 async fn renamed_directories_reach_children_and_images(bench: Bench, is_stopped: bool) {
-    let (first, _) =
-        sealed(&bench, IMAGE, &format!("{WRITE}; rm /link; touch /a/one; ln /a/one /a/two"), SnapshotWay::OwnLayer)
-            .await;
+    let links = "touch /a/one; ln /a/one /a/two; mkdir -pm 750 /far/away; ln /link /far/away; touch /far/away/other";
+    let (first, _) = sealed(&bench, IMAGE, &format!("{WRITE}; {links}"), SnapshotWay::OwnLayer).await;
     let more = "mkdir /a/old/deep; touch /a/old/deep/f /a/lost /tmp/x";
     let (parent, _) = sealed(&bench, first.as_str(), more, SnapshotWay::OwnLayer).await;
     let rename = "before=$(stat -c %i /a/file); mkdir /new; mv /a /c; [ $(stat -c %i /c/file) = $before ]
