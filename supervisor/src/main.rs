@@ -4,7 +4,7 @@
 //! [`provide`] set up a [`command`], [`watch`] checks its limits, and [`ring`] buffers its output. [`proxy`] and
 //! [`open`] give the command restricted network access.
 //! [`unpack`] copies files in, [`extract`] copies files out, and [`clean`] prepares
-//! the container for the next command. A [`sandbox`] runs processes on request instead of one command.
+//! the container for the next command. Under gVisor, [`new_root`] comes first. A [`sandbox`] runs processes on request instead of one command.
 //!
 //! This program can also run as an ordinary process: to [`probe`] or [`restart`] a service, to give a step [`docker`],
 //! to [`split`] its tests, or to pass the operator's CA certificates ([`authorities`]) to a service or a build. The
@@ -22,6 +22,7 @@ mod extract;
 mod incoming;
 mod key;
 mod link;
+mod new_root;
 mod open;
 mod pipes;
 mod prepare;

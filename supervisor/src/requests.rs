@@ -16,6 +16,7 @@ use crate::extract;
 use crate::incoming::Incoming;
 use crate::link::Lost;
 use crate::mounts;
+use crate::new_root;
 use crate::open;
 use crate::supervisor::{End, Supervisor};
 use crate::unpack;
@@ -89,14 +90,12 @@ impl Supervisor {
                 }
             }
             ToSupervisor::Inject(inject) => {
-                let answer = match self.inject(&inject) {
-                    Ok(()) => FromSupervisor::Injected,
-                    Err(mut failed) => {
-                        shorten(&mut failed.reason);
-                        FromSupervisor::InjectFailed(failed)
-                    }
-                };
-                self.link.send(&answer);
+                let injected = self.inject(&inject);
+                self.link.send(&answer_about_files(injected));
+            }
+            ToSupervisor::EnterRoot(root) => {
+                let failed = |error| InjectFailed { reason: format!("its new root: {error}"), fault: Fault::Container };
+                self.link.send(&answer_about_files(new_root::enter(&root).map_err(failed)));
             }
             // Ignore the remaining frames of a tar whose unpacking has failed.
             ToSupervisor::InjectData(_) | ToSupervisor::InjectEnd => {}
@@ -217,6 +216,12 @@ impl Supervisor {
         let incoming = Incoming::new(&mut self.link, &mut self.deferred, self.orphan_ms);
         Ok(unpack::unpack(&inject.target, owner, incoming)?)
     }
+}
+
+fn answer_about_files(result: Result<(), InjectFailed>) -> FromSupervisor {
+    let Err(mut failed) = result else { return FromSupervisor::Injected };
+    shorten(&mut failed.reason);
+    FromSupervisor::InjectFailed(failed)
 }
 
 fn shorten(reason: &mut String) {

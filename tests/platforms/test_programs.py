@@ -19,7 +19,7 @@ MODULES = [
 
 LEFT_OUT = [
     # These Debians have no gVisor.
-    "::under_runsc::",
+    "under_runsc",
     # It tests when the worker decides to commit, which does not depend on the Engine.
     "::a_chain_of_a_thousand_steps_",
 ]

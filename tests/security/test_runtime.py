@@ -14,12 +14,12 @@ RUNSC = ["--runtime", "runsc"]
 LIMITS = "memory=128MiB,pids=32,disk=32MiB"
 
 
-@pytest.mark.short
-def test_snapshots_and_outputs_have_all_that_was_written(longshore):
+@pytest.mark.parametrize("snapshot", [pytest.param("auto", marks=pytest.mark.short), "always"])
+def test_snapshots_and_outputs_have_all_that_was_written(longshore, snapshot):
     """gVisor loses no write | files, modes and times in / and /tmp, for two children and as an output"""
     write = "dmesg | grep -q gVisor; for f in /a /tmp/a; do echo $f >$f; chmod 741 $f; touch -d @1000000 $f; done"
     read = "test \"$(cat /a /tmp/a; stat -c %a.%Y /a /tmp/a)\" = '/a\n/tmp/a\n741.1000000\n741.1000000'"
-    first = {"run": write + "; rm /bin/yes", "outputs": ["/tmp/a"], "snapshot": "always"}
+    first = {"run": write + "; rm /bin/yes", "outputs": ["/tmp/a"], "snapshot": snapshot}
     read += "; test ! -e /bin/yes; test ! -e /.longshore-probe; test ! -e /dev/longshore/key"
     children = [{"name": name, "from": "s", "run": read} for name in "ab"]
     ended = longshore.run(first, *children, flags=RUNSC)

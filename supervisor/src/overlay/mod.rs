@@ -1,7 +1,8 @@
 //! The overlay that is a container's root: its layers, and its replacement (`docs/internals/decisions/roots.md`).
 //!
 //! `mount` describes the Engine's overlay, whose layers `engine_layers` finds. A `root` is an overlay of our own, which
-//! a running container gets in its place, with its `mount_points`. `renamed` frees a layer from the paths of those below.
+//! a running container gets in its place, with its `mount_points`, or under gVisor through its [`gofer`]. `renamed` frees
+//! a layer from the paths of those below.
 //!
 //! The `store` has the layers that steps have written. `survey` measures one, and `tree` reads it, which `pack` writes as
 //! a tar. `dump` and `restore` copy it. A worker reaches all this by `calls`, and through a [`helper`].
@@ -12,6 +13,7 @@ mod calls;
 mod connection;
 mod dump;
 mod engine_layers;
+pub mod gofer;
 pub mod helper;
 mod mount;
 mod mount_points;
@@ -33,7 +35,8 @@ use rustix::thread::CapabilitySet;
 
 pub use self::calls::{Held, LayerFormat, LayerStore};
 pub use self::mount::Overlay;
-pub use self::root::{Parents, Root, RootOrder};
+pub use self::mount_points::MountPoints;
+pub use self::root::{Root, RootOrder};
 pub use self::store::{Base, Changes, Cursor, Freeze, Ground, Inventory, Removal, Stack};
 pub use self::survey::{Listing, Survey};
 

@@ -10,6 +10,7 @@ use std::path::{Component, Path, PathBuf};
 
 use rustix::fs::{FileType, Mode, OFlags, ResolveFlags, fstat, mkdirat, mknodat, openat2, readlinkat, symlinkat};
 use rustix::io::Errno;
+use serde::{Deserialize, Serialize};
 
 use super::walk;
 use crate::files;
@@ -26,19 +27,21 @@ pub(super) struct Mount {
     pub(super) is_asked_for: bool,
 }
 
-/// The mount points in a new root, in the order of the mounts.
-pub(super) struct MountPoints {
-    pub(super) paths: Vec<PathBuf>,
-    /// The directories that were created above them, outermost first and without the leading `/`.
-    pub(super) parents: Vec<PathBuf>,
+/// The mount points in a new root. Its paths have no leading `/`.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct MountPoints {
+    /// For each mount, in their order, its path in the container and its path in the new root.
+    pub moves: Vec<(PathBuf, PathBuf)>,
+    /// The directories that were created above them, outermost first.
+    pub parents: Vec<PathBuf>,
 }
 
 pub(super) fn create(root: &OwnedFd, mounts: &[Mount]) -> io::Result<MountPoints> {
-    let mut points = MountPoints { paths: Vec::new(), parents: Vec::new() };
+    let mut points = MountPoints::default();
     for mount in mounts {
         let is_directory = FileType::from_raw_mode(fstat(&mount.tree)?.st_mode).is_dir();
         let path = resolve(root, &mount.at, is_directory, &mut points.parents)?;
-        let overlaps = points.paths.iter().any(|other| other.starts_with(&path) || path.starts_with(other));
+        let overlaps = points.moves.iter().any(|(_, other)| other.starts_with(&path) || path.starts_with(other));
         if overlaps || !mount.is_asked_for && Path::new("/").join(&path) != mount.at {
             return Err(io::Error::other(format!(
                 "the mount point {} leads to /{}",
@@ -46,7 +49,7 @@ pub(super) fn create(root: &OwnedFd, mounts: &[Mount]) -> io::Result<MountPoints
                 path.display()
             )));
         }
-        points.paths.push(path);
+        points.moves.push((mount.at.clone(), path));
     }
     Ok(points)
 }
@@ -151,7 +154,7 @@ mod tests {
         fs::create_dir(root.path().join("home")).unwrap();
         symlink("../../../data/me", root.path().join("home/me")).unwrap();
         let found = points(root.path(), &[("/home/me/.cache/pip", true)]).unwrap();
-        assert_eq!(found.paths, [Path::new("data/me/.cache/pip")]);
+        assert_eq!(found.moves, [("/home/me/.cache/pip".into(), "data/me/.cache/pip".into())]);
         assert_eq!(found.parents, ["data", "data/me", "data/me/.cache"].map(Path::new));
         assert!(root.path().join("data/me/.cache/pip").is_dir());
     }

@@ -28,7 +28,7 @@ use super::connection::Connection;
 use super::engine_layers::{self, within};
 use super::mount_points::{self, Mount, MountPoints, failed};
 use super::store::{Ground, Holder, Store, if_there};
-use super::{Overlay, STORE_AT};
+use super::{Overlay, STORE_AT, gofer};
 use crate::wire::{MOUNTED_AT, ROOTS_AT};
 use crate::{files, mounts};
 
@@ -40,8 +40,10 @@ const OPTIONS: &str = "index=off,metacopy=off";
 pub struct RootOrder {
     /// The container's id, which becomes that of its holder.
     pub container: String,
-    /// The process id of its supervisor on the host.
+    /// The process id of its supervisor on the host, or that of its gofer.
     pub pid: i32,
+    /// Whether it runs under gVisor, and so gets only one root, through its [`gofer`].
+    pub has_gofer: bool,
     /// The device and inode of the directory that it has at [`MOUNTED_AT`]. They prove that `pid` is still its process.
     pub identity: (u64, u64),
     /// The root that the Engine has given it.
@@ -63,9 +65,6 @@ enum Request {
     Leave,
 }
 
-/// The directories that a new root has got above its mount points, outermost first and without the leading `/`.
-pub type Parents = Vec<PathBuf>;
-
 /// The worker's handle to the roots of one container. All methods block, and need the supervisor to be the container's
 /// only process. After an error, no command may run in the container.
 #[derive(Debug)]
@@ -73,18 +72,18 @@ pub struct Root(pub(super) Connection);
 
 impl Root {
     /// Gives the container its first root. Call this once, before anything else.
-    pub fn open(&mut self, order: &RootOrder) -> io::Result<Parents> {
+    pub fn open(&mut self, order: &RootOrder) -> io::Result<MountPoints> {
         self.0.send(order)?;
         self.0.answer()
     }
 
     /// Gives the container a new root on the same layers, and starts to delete what was written to the last one.
-    pub fn reset(&mut self) -> io::Result<Parents> {
+    pub fn reset(&mut self) -> io::Result<MountPoints> {
         self.ask(&Request::Reset)
     }
 
     /// Like [`reset`](Self::reset), but on another layer, which must rest on the container's image.
-    pub fn switch(&mut self, layer: Option<String>) -> io::Result<Parents> {
+    pub fn switch(&mut self, layer: Option<String>) -> io::Result<MountPoints> {
         self.ask(&Request::Switch(layer))
     }
 
@@ -94,7 +93,7 @@ impl Root {
         self.ask(&Request::Leave).map(drop)
     }
 
-    fn ask(&mut self, request: &Request) -> io::Result<Parents> {
+    fn ask(&mut self, request: &Request) -> io::Result<MountPoints> {
         self.0.send(request)?;
         self.0.answer()
     }
@@ -111,18 +110,18 @@ pub(super) fn serve(mut worker: Connection) -> io::Result<()> {
     loop {
         let busy = container.holder.lock()?;
         let mut released = [None, None];
-        let parents = match &request {
+        let points = match &request {
             Request::Reset => container.reset(),
             Request::Switch(layer) => container.rest_on(layer.as_deref()).and_then(|()| {
-                let parents = container.reset()?;
+                let points = container.reset()?;
                 released = container.holder.advance()?;
-                Ok(parents)
+                Ok(points)
             }),
-            Request::Leave => container.leave().map(|()| Vec::new()),
+            Request::Leave => container.leave().map(|()| MountPoints::default()),
         };
-        let is_sound = parents.is_ok();
-        worker.reply(parents)?;
-        if !is_sound {
+        let is_last = points.is_err() || order.has_gofer;
+        worker.reply(points)?;
+        if is_last {
             return Ok(());
         }
         // After an error here, the next request prepares its own root, and a listing collects the layers.
@@ -152,6 +151,8 @@ struct Container {
     /// The owner, mode and time of `/`.
     top: Metadata,
     mounts: Vec<Mount>,
+    /// Under gVisor, the gofer's root, and the path in it for ours.
+    served: Option<(OwnedFd, PathBuf)>,
     /// The work directory of the next root, and that of the current one.
     work: [&'static str; 2],
     /// A root that is not attached anywhere yet.
@@ -164,7 +165,8 @@ impl Container {
         let process = PathBuf::from(format!("/proc/{}", order.pid));
         let namespace = File::open(process.join("ns/mnt"))?;
         let all = mounts::of(&process)?;
-        let mounts = within(&namespace, &own_namespace, || take_mounts(order, &all))?;
+        let root = files::open_dir(CWD, process.join("root/."))?;
+        let mounts = within(&namespace, &own_namespace, || take_mounts(order, &root, &all))?;
         let (top, lower) = engine_layers::open(&order.overlay, &own_namespace)?;
 
         let disk = File::open(STORE_AT)?;
@@ -196,6 +198,7 @@ impl Container {
             renames,
             top,
             mounts,
+            served: order.has_gofer.then(|| (root, gofer::root_path(&order.container))),
             work,
             next,
         })
@@ -216,12 +219,15 @@ impl Container {
         Ok(())
     }
 
-    fn reset(&mut self) -> io::Result<Parents> {
+    fn reset(&mut self) -> io::Result<MountPoints> {
         let (root, points) = self.next.take().map_or_else(|| self.mount_next(), Ok)?;
-        within(&self.namespace, &self.own_namespace, || self.pivot_to(root, &points.paths))?;
+        within(&self.namespace, &self.own_namespace, || match &self.served {
+            Some((served, path)) => gofer::attach(root, served, path),
+            None => self.pivot_to(root, &points),
+        })?;
         self.work.reverse();
         if_there(fs::rename(self.holder.upper(), self.holder.path("old")))?;
-        fs::rename(self.holder.path("next"), self.holder.upper()).map(|()| points.parents)
+        fs::rename(self.holder.path("next"), self.holder.upper()).map(|()| points)
     }
 
     fn leave(&mut self) -> io::Result<()> {
@@ -262,9 +268,9 @@ impl Container {
     }
 
     /// Makes `root` the root of this thread's namespace. The kernel moves the supervisor along.
-    fn pivot_to(&self, root: OwnedFd, points: &[PathBuf]) -> io::Result<()> {
+    fn pivot_to(&self, root: OwnedFd, points: &MountPoints) -> io::Result<()> {
         mounts::attach(&root, Path::new("/"))?;
-        for (Mount { tree, at, .. }, point) in self.mounts.iter().zip(points) {
+        for (Mount { tree, .. }, (at, point)) in self.mounts.iter().zip(&points.moves) {
             let both = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH;
             move_mount(tree, "", mount_points::open(&root, point)?, "", both).map_err(failed(at.display()))?;
         }
@@ -297,25 +303,29 @@ pub(super) fn mount_overlay(holder: &Holder, options: &str) -> io::Result<()> {
 }
 
 /// Checks that this thread is in the right container, takes the store's volume away from it, and opens the mounts that
-/// sit on its root.
-fn take_mounts(order: &RootOrder, all: &[mounts::Mount]) -> io::Result<Vec<Mount>> {
-    let found = fs::metadata(MOUNTED_AT)?;
+/// sit on its `root`.
+fn take_mounts(order: &RootOrder, root: &OwnedFd, all: &[mounts::Mount]) -> io::Result<Vec<Mount>> {
+    let found = File::from(mount_points::follow(root, Path::new(MOUNTED_AT))?).metadata()?;
     if (found.dev(), found.ino()) != order.identity {
         return Err(io::Error::other("the container has ended"));
     }
-    unmount(ROOTS_AT, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW).map_err(failed(ROOTS_AT))?;
+    if !order.has_gofer {
+        unmount(ROOTS_AT, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW).map_err(failed(ROOTS_AT))?;
+    }
     let top = all.iter().rfind(|mount| mount.at == Path::new("/")).ok_or(io::ErrorKind::NotFound)?;
-    let root = files::open_dir(CWD, "/")?;
     let identify = |file: &OwnedFd| fstat(file).ok().map(|about| (about.st_dev, about.st_ino));
     // The mount table has the paths as the image's links have resolved them, but a step may change those links.
-    let leads_to = |path: &PathBuf| identify(&mount_points::follow(&root, path).ok()?);
+    let leads_to = |path: &PathBuf| identify(&mount_points::follow(root, path).ok()?);
     let mut asked_for: Vec<_> = order.mount_points.iter().map(|path| (path, leads_to(path))).collect();
     let mut mounts = Vec::new();
     for mount in all.iter().filter(|mount| mount.parent == top.id) {
-        let tree = mount_points::open(&root, &mount.at)?;
+        let tree = mount_points::open(root, &mount.at)?;
         let index = asked_for.iter().position(|(_, found)| found.is_some() && *found == identify(&tree));
         let at = index.map_or(&mount.at, |index| asked_for.swap_remove(index).0).clone();
         mounts.push(Mount { tree, at, is_asked_for: index.is_some() });
+    }
+    if order.has_gofer {
+        gofer::add_own_mounts(&mut mounts, asked_for.into_iter().map(|(path, _)| path.clone()).collect(), root)?;
     }
     Ok(mounts)
 }

@@ -74,6 +74,7 @@ mod kind {
     pub(super) const EXTEND: u8 = 10;
     pub(super) const EXTRACT: u8 = 11;
     pub(super) const OPEN: u8 = 12;
+    pub(super) const ENTER_ROOT: u8 = 13;
 
     pub(super) const SUPERVISOR_HELLO: u8 = 65;
     pub(super) const STARTED: u8 = 66;
@@ -247,6 +248,7 @@ impl Message for ToSupervisor {
             Self::InjectEnd => Ok(kind::INJECT_END),
             Self::Extract(extract) => json(kind::EXTRACT, extract, out),
             Self::Open(open) => json(kind::OPEN, open, out),
+            Self::EnterRoot(root) => json(kind::ENTER_ROOT, root, out),
             Self::Clean(clean) => json(kind::CLEAN, clean, out),
             Self::End => Ok(kind::END),
         }
@@ -264,6 +266,7 @@ impl Message for ToSupervisor {
             kind::INJECT_END => Self::InjectEnd,
             kind::OPEN => Self::Open(from_json(kind, payload)?),
             kind::EXTRACT => Self::Extract(from_json(kind, payload)?),
+            kind::ENTER_ROOT => Self::EnterRoot(from_json(kind, payload)?),
             kind::CLEAN => Self::Clean(from_json(kind, payload)?),
             kind::END => Self::End,
             _ => return Ok(None),

@@ -32,6 +32,8 @@ mod guards;
 mod open;
 mod provided;
 
+use std::path::PathBuf;
+
 use serde::{Deserialize, Serialize};
 
 pub use codec::{
@@ -58,7 +60,7 @@ pub const ORPHAN_MS_DEFAULT: u64 = 600_000;
 /// The socket next to the main socket, at which the worker receives the response to [`ToSupervisor::Extract`].
 pub const EXTRACT_SOCKET: &str = "out";
 
-/// Where a container mounts the volume of its worker's [roots](crate::overlay::Root), until it has got its first one.
+/// A container has a mount here until it has got its first [root](crate::overlay::Root).
 pub const ROOTS_AT: &str = "/dev/longshore/roots";
 
 /// A message from the worker to the supervisor.
@@ -92,6 +94,8 @@ pub enum ToSupervisor {
     Extract(Extract),
     /// Opens sockets for the worker, at any time. The response comes through [`OPEN_SOCKET`].
     Open(Open),
+    /// Under gVisor, gives a new container its root. The response is that of an `Inject`.
+    EnterRoot(EnterRoot),
     /// Removes all that a command left behind, except its files. The response is `Cleaned`.
     Clean(Clean),
     /// Tells the supervisor to kill all processes and exit at once. There is no response, except that the connection
@@ -259,6 +263,15 @@ pub struct Inject {
     /// The user who owns the unpacked files and any newly created directories, in the format of [`StartCommand::user`].
     #[serde(default)]
     pub user: Option<String>,
+}
+
+/// The payload of [`ToSupervisor::EnterRoot`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EnterRoot {
+    /// The directory that becomes the root.
+    pub at: PathBuf,
+    /// The [mounts that move](crate::overlay::MountPoints::moves).
+    pub moves: Vec<(PathBuf, PathBuf)>,
 }
 
 /// The payload of [`ToSupervisor::Clean`].

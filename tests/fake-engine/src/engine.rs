@@ -185,7 +185,7 @@ impl Containers for FakeEngine {
         }
         let resettable = container.is_resettable.then_some(()).ok_or(ContainerUse::NoLayers);
         state.containers.insert(spec.name.clone(), container);
-        Ok(Created { resettable, volumes })
+        Ok(Created { has_root: resettable.is_ok(), resettable, volumes })
     }
 
     async fn adopt(&self, name: &ContainerName, have: Offsets) -> Result<Adopted, EngineError> {

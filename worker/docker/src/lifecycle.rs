@@ -67,7 +67,7 @@ async fn create_container(
 ) -> Result<Option<Created>, EngineError> {
     Box::pin(recovery::caches::prepare(&parts.api, spec)).await?;
     let mut refusal = None;
-    let resettable = loop {
+    let own_root = loop {
         let is_supervised = parts.supervisors.exec_mode().await == ExecMode::Supervised;
         let own_root = match refusal {
             _ if !is_supervised => Err(ContainerUse::Disabled),
@@ -94,7 +94,8 @@ async fn create_container(
     if is_alone(spec) {
         parts.services.expect_none(&spec.name);
     }
-    Ok(Some(Created { resettable, volumes: volumes_of(image.config.as_ref()) }))
+    let resettable = if parts.supervisors.runtime().is_some() { Err(ContainerUse::Runtime) } else { own_root };
+    Ok(Some(Created { has_root: own_root.is_ok(), resettable, volumes: volumes_of(image.config.as_ref()) }))
 }
 
 fn may_get_root(parts: &Parts, spec: &ContainerSpec, image: &ImageInspect) -> Result<(), ContainerUse> {

@@ -268,6 +268,8 @@ impl CommandLease {
 /// A container that was created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Created {
+    /// Whether the container has a [root of the worker's own](ContainerSpec::wants_root).
+    pub has_root: bool,
     /// Whether the container can be [reset](crate::Reuse::reset), or why not.
     pub resettable: Result<(), ContainerUse>,
     /// The VOLUMEs that the container's image declares. Files in them are never handed to another step.

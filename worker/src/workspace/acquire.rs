@@ -118,7 +118,7 @@ impl Workspace {
             let reason = "supervisors no longer work here".to_owned();
             return Err(EngineError::Refused { operation: "create", status: 409, reason });
         }
-        self.lacks_root = created.resettable.is_err();
+        self.lacks_root = !created.has_root;
         if let Err(why) = created.resettable {
             self.lose(why);
         }

@@ -74,15 +74,6 @@ fn limits(info: &EngineInfo) -> Vec<Check> {
     info.unenforced.iter().map(warning).collect()
 }
 
-/// Whether a worker that runs as this user can give containers roots of its own (`docs/internals/decisions/roots.md`).
-async fn try_roots(engine: &DockerEngine, is_supervised: bool) -> Result<(), String> {
-    match runtime() {
-        Some(runtime) => Err(format!("containers run under {runtime}")),
-        None if is_supervised => engine.try_roots().await,
-        None => Err("containers have no supervisor".to_owned()),
-    }
-}
-
 /// `roots` is `None` if the operator has turned them off.
 fn siblings(roots: Option<&Result<(), String>>) -> Check {
     let Some(roots) = roots else {
@@ -92,7 +83,7 @@ fn siblings(roots: Option<&Result<(), String>>) -> Check {
             "each child and row gets a new container, as LONGSHORE_SNAPSHOTS says",
         );
     };
-    match roots {
+    match runtime().map_or(roots.clone(), |runtime| Err(format!("containers run under {runtime}"))) {
         Ok(()) => Check::new("fan-out", CheckState::Ok, "children and rows share containers"),
         Err(because) => {
             Check::new("fan-out", CheckState::Warning, format!("each child and row gets a new container: {because}"))
@@ -121,6 +112,7 @@ async fn containers(engine: &DockerEngine) -> Vec<Check> {
     let worker = format!("{WORKER_PREFIX}{}", RunId::new()).parse().expect("a word and a run's id make a worker id");
     let duty = WorkerSetup {
         namespaces: 0,
+        runtime: runtime(),
         switches_roots: std::env::var_os("LONGSHORE_SNAPSHOTS").is_none_or(|how| how != "commit"),
         ..WorkerSetup::new(worker, dir.path().to_owned(), TIMEOUT)
     };
@@ -181,7 +173,11 @@ async fn try_containers(engine: &DockerEngine, duty: WorkerSetup) -> Result<Vec<
     let mode = engine.exec_mode().await;
 
     let is_supervised = matches!(mode, Ok(ExecMode::Supervised));
-    let roots = if switches_roots { Some(try_roots(engine, is_supervised).await) } else { None };
+    let roots = match (switches_roots, is_supervised) {
+        (false, _) => None,
+        (true, false) => Some(Err("containers have no supervisor".to_owned())),
+        (true, true) => Some(engine.try_roots().await),
+    };
     let network = if is_supervised {
         network(engine).await
     } else {

@@ -140,6 +140,9 @@ impl Holder {
     /// Returns a layer below the upper directory that somebody has deleted. A new copy with the same id does not count,
     /// because an overlay that is mounted still has the deleted directory.
     pub(in crate::overlay) fn lost_layer(&self) -> io::Result<Option<String>> {
+        if !self.directory.exists() {
+            return Ok(Some("its own".to_owned()));
+        }
         let inode = |file: &Path| if_there(fs::metadata(file)).map(|about| about.map(|about| about.ino()));
         let mut link = self.path("below");
         for id in self.layers_below()?.into_iter().rev() {

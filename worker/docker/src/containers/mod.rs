@@ -14,6 +14,6 @@ pub(crate) use self::create::{
 };
 pub(crate) use self::ipv6::Ipv6;
 pub(crate) use self::layer::{has_own_root, layer_of};
-pub(crate) use self::shape::{added_paths, has_cache_at, is_wrong_shape, mount_points, with_shape};
+pub(crate) use self::shape::{added_paths, has_cache_at, is_wrong_shape, mount_points, read_only_bind, with_shape};
 pub(crate) use self::start::{start, start_attached};
 pub(crate) use self::stop::{await_end, list, names_of, remove, stop};

@@ -48,6 +48,17 @@ pub(crate) fn with_shape(host: HostConfig, shape: &Shape, tenant: &str) -> HostC
     }
 }
 
+/// Mounts a path of the Engine's host, which must exist.
+pub(crate) fn read_only_bind(source: impl AsRef<Path>, target: &str) -> Mount {
+    Mount {
+        typ: Some(MountType::BIND),
+        source: Some(source.as_ref().display().to_string()),
+        target: Some(target.to_owned()),
+        read_only: Some(true),
+        ..Default::default()
+    }
+}
+
 /// Whether a container has a cache at this path.
 pub(crate) fn has_cache_at(host: Option<&HostConfig>, path: &str) -> bool {
     let mut mounts = host.and_then(|host| host.mounts.as_ref()).into_iter().flatten();

@@ -14,16 +14,17 @@ impl Host for DockerEngine {
         let info = self.parts.api.limited("info", QUESTION, client.info()).await?;
         self.parts.api.note_data_root(&info);
         self.parts.storage.note(&info);
-        self.parts.supervisors.note_engine(&info);
         self.parts.identity.get_or_init(|| identity_of(&info));
         let version = client.client_version();
         let is_gvisor = |name: &String| {
             let path = info.runtimes.as_ref().and_then(|all| all.get(name)?.path.as_ref());
             [name].into_iter().chain(path).any(|text| text.contains("runsc") || text.contains("gvisor"))
         };
+        let gvisor_by_default = info.default_runtime.clone().filter(is_gvisor);
+        self.parts.supervisors.note_engine(&info, gvisor_by_default.is_some());
         Ok(EngineInfo {
             unenforced: unenforced::of(&info, || std::fs::read_to_string("/proc/meminfo").unwrap_or_default()),
-            gvisor_by_default: info.default_runtime.filter(is_gvisor),
+            gvisor_by_default,
             id: EngineId::from(info.id.unwrap_or_default()),
             version: info.server_version.unwrap_or_default(),
             api_version: format!("{}.{}", version.major_version, version.minor_version),

@@ -6,13 +6,14 @@ use std::collections::{HashMap, HashSet};
 use std::io::{self, Read};
 use std::path::Path;
 
-use bollard::models::{Mount, MountType, SystemInfo};
+use bollard::models::SystemInfo;
 use bollard::query_parameters::{DownloadFromContainerOptionsBuilder, ListImagesOptionsBuilder};
 use futures_util::StreamExt as _;
 use longshore_engine::EngineError;
 use longshore_engine::layers::Digest;
 
 use crate::api::{Api, QUESTION};
+use crate::containers;
 use crate::images::{EMPTY_IMAGE, discard, ensure_empty_image, read_tar, verify, with_unstarted};
 use crate::layers::load_present;
 use crate::parts::Parts;
@@ -79,13 +80,7 @@ fn diff_ids(records: &Records, top: &str) -> Option<Vec<Digest>> {
 
 async fn fetch_records(api: &Api, info: &SystemInfo) -> Result<Records, EngineError> {
     let [root, driver] = [&info.docker_root_dir, &info.driver].map(|text| text.as_deref().unwrap_or_default());
-    let mount = Mount {
-        typ: Some(MountType::BIND),
-        source: Some(format!("{root}/image/{driver}/layerdb/sha256")),
-        target: Some("/records".to_owned()),
-        read_only: Some(true),
-        ..Mount::default()
-    };
+    let mount = containers::read_only_bind(format!("{root}/image/{driver}/layerdb/sha256"), "/records");
     ensure_empty_image(api).await?;
     let download = |api: Api, container: String| {
         let options = DownloadFromContainerOptionsBuilder::new().path("/records").build();

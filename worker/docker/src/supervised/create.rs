@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bollard::Docker;
-use bollard::models::{ContainerCreateBody, HostConfig, ImageConfig, Mount, MountType};
+use bollard::models::{ContainerCreateBody, HostConfig, ImageConfig};
 use longshore_engine::EngineError;
 use longshore_protocol::job::{Network, Resources};
 use longshore_protocol::process::blocking;
@@ -240,13 +240,7 @@ fn add_supervisor(
     }
     let host = body.host_config.get_or_insert_with(HostConfig::default);
     host.oom_score_adj = lowers_oom_score.then_some(OOM_SCORE_ADJ);
-    host.mounts.get_or_insert_default().push(Mount {
-        typ: Some(MountType::BIND),
-        source: Some(dir),
-        target: Some(MOUNTED_AT.to_owned()),
-        read_only: Some(true),
-        ..Default::default()
-    });
+    host.mounts.get_or_insert_default().push(containers::read_only_bind(dir, MOUNTED_AT));
 }
 
 #[cfg(test)]

@@ -222,13 +222,7 @@ pub(super) fn store_at(target: &str) -> Mount {
 }
 
 fn body(own: &Path, role: Role) -> ContainerCreateBody {
-    let mut mounts = vec![Mount {
-        typ: Some(MountType::BIND),
-        source: Some(own.display().to_string()),
-        target: Some(MOUNTED_AT.to_owned()),
-        read_only: Some(true),
-        ..Default::default()
-    }];
+    let mut mounts = vec![containers::read_only_bind(own, MOUNTED_AT)];
     let mut host = containers::host_config(&Resources::default());
     let capabilities = match role {
         Role::Router => vec!["NET_ADMIN"],

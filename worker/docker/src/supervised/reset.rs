@@ -45,7 +45,7 @@ impl Supervisors {
             return Ok(Reset::Ready);
         }
         match self.with_root(container, Root::reset).await {
-            Ok(parents) => self.adjust_root(container, parents).await.map(|()| Reset::Ready),
+            Ok(points) => self.adjust_root(container, points.parents).await.map(|()| Reset::Ready),
             Err(error) => failed(error.to_string()),
         }
     }
@@ -56,7 +56,7 @@ impl Supervisors {
         self.require(container).await?.clean(Some(Vec::new())).await.map(drop)
     }
 
-    /// Resets a test container. The error says why that does not work.
+    /// Gives a test container a root, and resets it unless it runs under gVisor. The error says why that does not work.
     pub(crate) async fn try_reset(&self) -> Result<(), String> {
         let text = |error: EngineError| match error {
             EngineError::Refused { reason, .. } => reason,
@@ -71,8 +71,8 @@ impl Supervisors {
                 FirstRoot { base, base_name: None, layer: None, renames: true, mount_points: Vec::new(), user: None };
             Box::pin(self.give_root(&name, first)).await.map_err(text)?;
             match self.reset_connected(&name).await.map_err(text)? {
-                Reset::Ready => Ok(()),
-                Reset::Unfit { because, .. } => Err(because),
+                Reset::Unfit { because, .. } if self.runtime().is_none() => Err(because),
+                _ => Ok(()),
             }
         };
         let tried = tried.await;

@@ -12,15 +12,17 @@ use bollard::models::{ContainerCreateBody, ContainerInspectResponse, Mount, Syst
 use longshore_engine::{Commands as _, ContainerName, EngineError, ErrorClass, SnapshotWay};
 use longshore_protocol::process::blocking;
 use longshore_protocol::reuse::ContainerUse;
-use longshore_supervisor::overlay::{Base, Ground, LayerStore, Overlay, Parents, Root, RootOrder, helper};
-use longshore_supervisor::wire::{MOUNTED_AT, ROOTS_AT};
+use longshore_supervisor::overlay::{Base, Ground, LayerStore, MountPoints, Overlay, Root, RootOrder, gofer, helper};
+use longshore_supervisor::wire::{EnterRoot, MOUNTED_AT, ROOTS_AT};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::errors::{broken, disk};
 use super::helper::{STORE_VOLUME, store_at};
+use super::link::Request;
 use super::mounter::failed;
+use super::runtime;
 use super::supervisors::Supervisors;
 use crate::api::{BOOT_ID, errors};
 use crate::containers::{has_own_root, unprivileged};
@@ -92,8 +94,6 @@ impl Supervisors {
     pub(crate) fn may_give_roots(&self) -> Result<(), ContainerUse> {
         if self.duty().is_none_or(|duty| !duty.switches_roots) {
             Err(ContainerUse::Disabled)
-        } else if self.runtime().is_some() {
-            Err(ContainerUse::Runtime)
         } else if self.mounter.helper.has_failed() || self.roots.state.lock().is_paused() {
             Err(ContainerUse::NoLayers)
         } else {
@@ -101,11 +101,12 @@ impl Supervisors {
         }
     }
 
-    /// Spares an Engine whose containers have a user namespace the trial, which would cost each local run a container.
-    pub(crate) fn note_engine(&self, info: &SystemInfo) {
+    /// Spares an Engine the trial, which would cost each local run a container, if its containers have a user namespace
+    /// or the mounter would run under gVisor.
+    pub(crate) fn note_engine(&self, info: &SystemInfo, has_gvisor_by_default: bool) {
         let mut options = info.security_options.iter().flatten();
         self.roots.state.lock().is_hopeless =
-            options.any(|option| ["name=rootless", "name=userns"].contains(&&**option));
+            has_gvisor_by_default || options.any(|option| ["name=rootless", "name=userns"].contains(&&**option));
     }
 
     /// Why the Engine commits a container, although any kind of snapshot would do.
@@ -122,11 +123,15 @@ impl Supervisors {
     /// the Engine prunes it neither after the mounter's end nor after the container's. Its supervisor starts no
     /// command until the mounter has taken that mount away.
     pub(crate) async fn plan_root(&self, container: &str, body: &mut ContainerCreateBody) -> Result<(), EngineError> {
-        let mount_point =
-            self.begun()?.files.dir(container).join(ROOTS_AT.trim_start_matches(MOUNTED_AT).trim_matches('/'));
+        let files = &self.begun()?.files;
+        let mount_point = files.dir(container).join(ROOTS_AT.trim_start_matches(MOUNTED_AT).trim_matches('/'));
         blocking(|| fs::create_dir_all(mount_point)).await.map_err(|error| disk(container, &error))?;
-        let mount = Mount { read_only: Some(true), ..store_at(ROOTS_AT) };
-        body.host_config.get_or_insert_default().mounts.get_or_insert_default().push(mount);
+        let host = body.host_config.get_or_insert_default();
+        if self.runtime().is_some() {
+            runtime::plan_root(host, &files.empty_dir());
+        } else {
+            host.mounts.get_or_insert_default().push(Mount { read_only: Some(true), ..store_at(ROOTS_AT) });
+        }
         Ok(())
     }
 
@@ -139,13 +144,17 @@ impl Supervisors {
         let volumes = supervised.image.volumes.iter().map(PathBuf::from);
         let all_points = mount_points.iter().map(|path| Path::new("/").join(path)).chain(volumes).collect();
         let rooted = Rooted { holder, base: base.id.clone(), base_name, mount_points, user, ..Rooted::default() };
+        let (link, at) = (supervised.link.clone(), gofer::root_path(&supervised.id));
+        let has_gofer = self.runtime().is_some();
         let describe = move || -> io::Result<_> {
-            let overlay = Overlay::of(supervised.pid, supervised.layer.as_deref())?;
+            let pid = if has_gofer { gofer::gofer_of(supervised.pid)? } else { supervised.pid };
+            let overlay = Overlay::of(pid, supervised.layer.as_deref())?;
             overlay.check_plain()?;
             let own = fs::metadata(own)?;
             Ok(RootOrder {
                 container: supervised.id,
-                pid: supervised.pid,
+                pid,
+                has_gofer,
                 identity: (own.dev(), own.ino()),
                 overlay,
                 mount_points: all_points,
@@ -157,9 +166,11 @@ impl Supervisors {
         let order = blocking(describe).await.map_err(|error| failed(&error))?;
         let mut root = self.claim_mounter(helper::claim_root).await?;
         self.roots.state.lock().containers.insert(container.to_owned(), rooted);
-        let opened = blocking(move || root.open(&order).map(|parents| (root, parents))).await;
-        let (root, parents) = opened.map_err(|error| failed(&error))?;
-        if let Some(supervised) = self.containers().get_mut(container) {
+        let opened = blocking(move || root.open(&order).map(|points| (root, points))).await;
+        let (root, MountPoints { moves, parents }) = opened.map_err(|error| failed(&error))?;
+        if has_gofer {
+            link.call(|answer| Request::EnterRoot(EnterRoot { at, moves }, answer)).await?;
+        } else if let Some(supervised) = self.containers().get_mut(container) {
             supervised.root = Some(Arc::new(Mutex::new(root)));
         }
         self.roots.state.lock().has_worked = true;
@@ -184,7 +195,7 @@ impl Supervisors {
         user: Option<&str>,
     ) -> Result<(), EngineError> {
         let container = container.as_str();
-        let parents = self.with_root(container, |root| root.switch(layer)).await?;
+        let parents = self.with_root(container, |root| root.switch(layer)).await?.parents;
         let user = unprivileged(user, self.connected(container)?.image.user.as_deref()).map(str::to_owned);
         self.change_rooted(container, |rooted| (rooted.is_sealed, rooted.user) = (false, user));
         self.adjust_root(container, parents).await
@@ -202,7 +213,7 @@ impl Supervisors {
     }
 
     /// Gives the step's user the directories that a new root has got above the step's mount points.
-    pub(super) async fn adjust_root(&self, container: &str, parents: Parents) -> Result<(), EngineError> {
+    pub(super) async fn adjust_root(&self, container: &str, parents: Vec<PathBuf>) -> Result<(), EngineError> {
         let Some(Rooted { mount_points, user: Some(user), .. }) = self.rooted(container) else { return Ok(()) };
         let Some(container) = ContainerName::parse(container) else { return Ok(()) };
         self.give_parents(&container, &user, parents, &mount_points).await
@@ -228,11 +239,12 @@ impl Supervisors {
         }
     }
 
-    /// Names a layer of the store below a container's root that somebody has deleted.
+    /// Names a layer of a container's root that somebody has deleted. Under gVisor, the container does not keep the store
+    /// from being pruned while its worker is away.
     pub(super) async fn lost_stack(&self, container: &str) -> Option<String> {
         let holder = self.rooted(container)?.holder;
-        let layer = self.in_store(|store| store.lost_layer(holder)).await.ok()??;
-        Some(format!("{layer} in the volume {STORE_VOLUME}"))
+        let lost = self.in_any_store(|store| store.lost_layer(holder)).await.ok()?;
+        lost.map_or(Some("all".to_owned()), |layer| layer).map(|layer| format!("{layer} in the volume {STORE_VOLUME}"))
     }
 
     pub(crate) fn rooted(&self, container: &str) -> Option<Rooted> {

@@ -2,15 +2,16 @@
 
 use std::path::Path;
 
-use bollard::models::{HostConfig, Mount, MountType};
+use bollard::models::HostConfig;
 use bollard::query_parameters::DownloadFromContainerOptionsBuilder;
 use futures_util::TryStreamExt as _;
 use longshore_engine::EngineError;
 use longshore_protocol::job::Resources;
-use longshore_supervisor::wire::PROBE_FILES;
+use longshore_supervisor::wire::{PROBE_FILES, ROOTS_AT};
 
 use super::errors::broken;
 use crate::api::{Api, QUESTION};
+use crate::containers::read_only_bind;
 
 /// A mount point whose only purpose is to keep `/tmp` from being empty. gVisor would mount an in-memory file system
 /// over an empty `/tmp`, and snapshots would miss the files in it.
@@ -32,14 +33,15 @@ pub(super) fn apply(host: &mut HostConfig, runtime: &str, empty: &Path, volumes:
     if covered.any(|path| Path::new(path) == Path::new("/tmp")) {
         return &PROBE_FILES[..1];
     }
-    mounts.push(Mount {
-        typ: Some(MountType::BIND),
-        source: Some(empty.display().to_string()),
-        target: Some(IN_TMP.to_owned()),
-        read_only: Some(true),
-        ..Default::default()
-    });
+    mounts.push(read_only_bind(empty, IN_TMP));
     &PROBE_FILES
+}
+
+/// Lets a container's supervisor enter a root. It gives up these capabilities then, and they mean nothing to the host.
+/// The container does not mount the store, because a step that has broken gVisor could read it through the gofer.
+pub(super) fn plan_root(host: &mut HostConfig, empty: &Path) {
+    host.cap_add.get_or_insert_default().extend(["SYS_ADMIN", "SETPCAP"].map(str::to_owned));
+    host.mounts.get_or_insert_default().push(read_only_bind(empty, ROOTS_AT));
 }
 
 /// Computes the container's process limit from the step's `pids` limit. The runtime needs two host tasks for each

@@ -2,10 +2,11 @@
 
 use std::path::PathBuf;
 
-use bollard::models::{HostConfig, Mount, MountType};
+use bollard::models::HostConfig;
 use longshore_supervisor::wire::PRIVATE_DIR;
 
 use super::{MOUNTED_AT, Supervisors};
+use crate::containers::read_only_bind;
 
 pub(crate) struct TrustWrapper {
     /// Each file's name below [`MOUNTED_AT`], and its path on the worker's disk.
@@ -39,13 +40,8 @@ impl TrustWrapper {
     /// Mounts the wrapper binary and the CA certificates, and a directory in which the image's user can write
     /// certificate bundles.
     pub(crate) fn mount(&self, host: &mut HostConfig) {
-        host.mounts.get_or_insert_default().extend(self.files.iter().map(|(name, path)| Mount {
-            typ: Some(MountType::BIND),
-            source: Some(path.display().to_string()),
-            target: Some(format!("{MOUNTED_AT}/{name}")),
-            read_only: Some(true),
-            ..Default::default()
-        }));
+        let mounts = self.files.iter().map(|(name, path)| read_only_bind(path, &format!("{MOUNTED_AT}/{name}")));
+        host.mounts.get_or_insert_default().extend(mounts);
         host.tmpfs.get_or_insert_default().insert(PRIVATE_DIR.to_owned(), "mode=1777".to_owned());
     }
 }

@@ -8,7 +8,7 @@ use longshore_engine::BootTime;
 use longshore_engine::{Adopted, EngineError, Running};
 use longshore_protocol::output::Offsets;
 use longshore_supervisor::extraction::Extract;
-use longshore_supervisor::wire::{Clean, Cleaned, Inject, Open, StartCommand};
+use longshore_supervisor::wire::{Clean, Cleaned, EnterRoot, Inject, Open, StartCommand};
 use tokio::sync::{mpsc, oneshot};
 
 /// The capacity of the queue of requests to a supervisor. It is small because callers send one request at a time,
@@ -27,6 +27,7 @@ pub(in super::super) enum Request {
     Extend(BootTime),
     /// Stops the command with this grace period. The answer comes when all of its processes have ended.
     Stop(Duration, Answer<()>),
+    EnterRoot(EnterRoot, Answer<()>),
     Clean(Clean, Answer<Cleaned>),
     /// Starts injecting a tar. The answer comes when the tar is unpacked, or as soon as unpacking fails.
     Inject(Inject, Answer<()>),

@@ -228,7 +228,8 @@ impl Task {
                 self.send_stop();
             }
             Request::Clean(clean, answer) => self.clean(clean, answer),
-            Request::Inject(inject, answer) => self.inject(inject, answer),
+            Request::Inject(inject, answer) => self.give_files(&ToSupervisor::Inject(inject), answer),
+            Request::EnterRoot(root, answer) => self.give_files(&ToSupervisor::EnterRoot(root), answer),
             Request::InjectData(bytes) => self.inject_data(&bytes),
             Request::InjectEnd => self.send(&ToSupervisor::InjectEnd),
             Request::Extract(extract, answer) => drop(answer.send(self.extract(extract))),
@@ -258,9 +259,9 @@ impl Task {
         self.cleaning = Some((clean, answer));
     }
 
-    fn inject(&mut self, inject: wire::Inject, answer: Answer<()>) {
+    fn give_files(&mut self, request: &ToSupervisor, answer: Answer<()>) {
         if self.is_greeted() {
-            self.send(&ToSupervisor::Inject(inject));
+            self.send(request);
             self.injecting = Some(answer);
         } else {
             let _ = answer.send(Err(self.broken("its supervisor is not connected")));

@@ -12,7 +12,7 @@ use longshore_protocol::output::Offsets;
 use longshore_worker_docker::DockerEngine;
 
 use crate::contract::bench::{self, IMAGE};
-use crate::contract::docker_kit::{behind, by_mounter, holder_of, supervised};
+use crate::contract::docker_kit::{STORE, behind, by_mounter, holder_of, supervised, under};
 use crate::contract::host_caches::{self, cached};
 
 type Bench = bench::Bench<DockerEngine>;
@@ -82,9 +82,64 @@ async fn the_mounter_keeps_layers() {
     children_get_the_files_before_and_after_they_are_copied(by_mounter().await).await;
 }
 
+#[tokio::test]
+#[ignore = "long: the same again, under gVisor"]
+async fn layers_are_kept_under_runsc() {
+    children_get_the_files_before_and_after_they_are_copied(Bench::new(under("runsc")).await).await;
+    renamed_directories_reach_children_and_images(Bench::new(under("runsc")).await, false).await;
+}
+
+/// A container on the Engine's root is the oracle.
+#[tokio::test]
+async fn a_step_on_its_own_root_has_the_usual_rights_and_mounts_under_runsc() {
+    const LOOK: &str = "grep Cap /proc/self/status /proc/1/status; mount -t tmpfs x /home 2>&1 || true; ls -A / /tmp
+        cut -d' ' -f2-4 /proc/mounts | cut -d, -f1 | sort; cat /etc/hostname | wc -l; touch /volume/f /a/b/f /a/b/cache/f";
+    let bench = Bench::new(under("runsc")).await;
+    let image = bench.image(&[], &["/volume"]).await;
+    let mut outputs = Vec::new();
+    for wants_root in [false, true] {
+        let mut spec = ContainerSpec { wants_root, image: image.clone(), ..cached(&bench, "/a/b/cache", false, LOOK) };
+        spec.shape.tmpfs.insert("/a/b".to_owned(), 1 << 20);
+        assert_eq!(bench.create(&spec).await.has_root, wants_root);
+        let ran = bench::read(bench.start(&spec).await).await;
+        assert_eq!(ran.code(), 0, "{ran:?}");
+        outputs.push(ran.text());
+        let mounts = behind().await.inspect_container(spec.name.as_str(), None).await.unwrap().mounts.unwrap();
+        assert!(mounts.iter().all(|mount| mount.name.as_deref() != Some(STORE)), "the gofer would serve it");
+    }
+    assert_eq!(outputs[1], outputs[0]);
+    host_caches::clean(bench).await;
+}
+
+#[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
+async fn a_restarted_worker_has_the_files_of_a_step_or_knows_their_loss_under_runsc() {
+    let bench = Bench::new(under("runsc")).await;
+    let specs = [(); 2].map(|()| rooted(bench.spec("true")));
+    let [kept, pruned] = specs.clone().map(|spec| spec.name);
+    bench
+        .before_its_death(async move |engine| {
+            for spec in &specs {
+                assert!(bench::create(&engine, spec).await.has_root);
+                engine.inject(&spec.name, None, "/", Cursor::new(bench::tar_of(&[("f", "kept\n")]))).await.unwrap();
+            }
+        })
+        .await;
+    std::fs::remove_dir_all(holder_of(&pruned).await).unwrap();
+    for (container, is_lost) in [(&kept, false), (&pruned, true)] {
+        bench.adopt(container, Offsets::default()).await.unwrap();
+        assert_eq!(bench.engine.lost_layer(container).await.is_some(), is_lost);
+    }
+    let id = bench.snapshot();
+    assert_eq!(seal(&bench, &kept, &id, SnapshotForm::Fastest).await.way, SnapshotWay::OwnLayer);
+    assert_eq!(output_on(&bench, &id, "cat /f").await, "kept\n");
+    bench.clean().await;
+}
+
 /// Prints the files, and checks that the names of each hard link still have one inode.
-const LOOK_AT_RENAMED: &str = "set -e; stat -c '%n %F %a %u %h %y' $(find /new /c /second /far | sort); md5sum /c/file
+const LOOK_AT_RENAMED: &str = "set -e; stat -c '%n %F %a %u %y' $(find /new /c /second /far | sort); md5sum /c/file
     [ ! -e /a ]; [ ! -e /b ]; [ /new/fresh -ef /second ]; [ /c/one -ef /c/two ]; [ -k /new/tmp ]
+    [ /second -ef /new/older/deep/b/fresh ]
     [ /c/file -ef /link ]; [ /c/file -ef /far/away/link ]; stat -c '%n %a %y' /far /far/away";
 
 /// The step's own view is the oracle. A file's inode shows that `mv` has not fallen back to copying.
@@ -104,7 +159,7 @@ async fn renamed_directories_reach_children_and_images(bench: Bench, is_stopped:
     }
     let id = bench.snapshot();
     assert_eq!(seal(&bench, &spec.name, &id, SnapshotForm::Fastest).await.way, SnapshotWay::OwnLayer);
-    // A directory's links and time depend on the layer that has it.
+    // A directory's time depends on the layer that has it.
     let files = |text: &str| text.lines().filter(|line| !line.contains(" directory ")).collect::<Vec<_>>().join("\n");
     for form in [SnapshotForm::Fastest, SnapshotForm::Ordinary] {
         bench.engine.ensure_form(&id, form, &bench.duty.dir).await.unwrap();
