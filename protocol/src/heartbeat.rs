@@ -56,6 +56,9 @@ pub struct Heartbeat {
     /// Attempts whose containers are kept after their commands, so that a child step can continue in each.
     #[serde(default)]
     pub parked: Vec<AttemptId>,
+    /// How many containers the worker has started in advance for sandboxes, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spares: Option<std::num::NonZeroUsize>,
     /// When the heartbeat was sent, by a monotonic clock of the worker. The coordinator returns it in
     /// [`Control::Heard`](crate::control::Control::Heard) (P18).
     #[serde(default)]

@@ -145,6 +145,7 @@ impl Probe {
             full: Vec::new(),
             stamp_ms,
             last_event: self.numbered,
+            spares: None,
             disk_free_bytes: None,
         };
         let body = wire::encode(&HeartbeatMessage::Heartbeat(heartbeat));

@@ -79,8 +79,10 @@ class Fleet(Longshore):
         return self
 
     def last_container(self):
-        """Part of the newest sandbox's container name."""
-        return self.last_sandbox()["steps"][0]["execution"].replace("-", "")
+        """Part of the newest sandbox's container name. A spare has a name of its own."""
+        [step] = self.last_sandbox()["steps"]
+        started = [attempt["container"] for attempt in step["attempts"] if attempt.get("container")]
+        return started[-1].split(".")[2] if started else step["execution"].replace("-", "")
 
     def hosts_of_sandboxes(self):
         """How many different workers have run the most recent sandboxes."""

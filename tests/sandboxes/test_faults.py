@@ -91,19 +91,6 @@ def test_a_command_outlives_the_coordinator(new_fleet):
     assert out(box, "cat starts") == "ran" and box.kill()
 
 
-def test_a_new_leader_ends_the_spares_of_the_old_one(new_fleet):
-    def outcomes():
-        return sorted(run.get("outcome") or "open" for run in fleet.sandbox_runs())
-
-    fleet = new_fleet(spares=1).start_worker()
-    boxes = [Sandbox.create(), Sandbox.create()]
-    until("there is a spare", lambda: outcomes() == ["open"] * 3)
-    end(fleet.leader)
-    fleet.start_coordinator()
-    until("it is cancelled", lambda: outcomes() == ["cancelled", "open", "open"])
-    assert all(box.kill() for box in boxes)
-
-
 def test_a_sandbox_ends_with_its_time_without_the_coordinator(new_fleet):
     fleet = new_fleet().start_worker()
     box = Sandbox.create()

@@ -136,14 +136,6 @@ def test_under_gvisor_commands_end_and_files_are_forked(new_fleet):
     assert fork.kill() and box.kill()
 
 
-def test_a_template_in_use_has_spares(fleet, create):
-    def from_spares():
-        create().kill()
-        return 'longshore_sandbox_start_seconds_count{container="spare"}' in fleet.api("GET", "/metrics", ADMIN).text
-
-    until("a sandbox was a spare", from_spares)
-
-
 def test_a_domain_routes_by_the_name_of_the_host(new_fleet):
     fleet = new_fleet("--sandbox-domain", "box.test").start_worker()
 

@@ -29,7 +29,7 @@
 //!   or if a second child is waiting for it. It is committed first, unless nobody needs its files. The files are lost
 //!   if that commit fails, or if a stopping worker runs out of time.
 //! - A spare container is removed if it cannot be reset, if it cannot take a sibling's limits, or when its snapshot is
-//!   removed.
+//!   removed. One that waits for a sandbox is also removed when the disk fills up, or when an image has lost a layer.
 //! - A retired container is removed if it cannot be stopped, or when an image has lost a layer.
 //!
 //! At startup, a worker adopts the containers that its records name, and removes its other containers. A debug
@@ -48,6 +48,14 @@ use crate::costs::Costs;
 /// How long a container is kept for reuse by a sibling (another step with the same parent). A sibling that is already
 /// queued arrives within milliseconds, and a later sibling loses little time by creating a new container.
 const SPARE_FOR: Duration = Duration::from_secs(5);
+
+/// How long a container that was started in advance waits for a sandbox. That spans the pauses of an agent or of an
+/// evaluation between its tasks.
+const UNUSED_FOR: Duration = Duration::from_mins(10);
+
+/// The maximum number of containers that were started in advance, for all images together. No sandbox's memory limit
+/// covers them, and each takes the memory of a shim.
+const UNUSED_MAX: usize = 64;
 
 /// The maximum number of retired containers, which are kept for debugging failed steps. Such a container uses no
 /// memory, but keeps the disk space that its steps have filled.
@@ -155,6 +163,8 @@ pub(crate) enum Kind {
     Parked,
     /// The container is waiting for a sibling step.
     Spare,
+    /// The container is a spare in which nothing has run, and is waiting for a sandbox.
+    Unused,
     /// The container is waiting for a debug session.
     Retired,
 }
@@ -183,6 +193,8 @@ pub(crate) fn limit(kind: Kind, config: &Config, needs_disk: bool, is_stopping: 
         Kind::Spare => {
             (config.parked_max().min(config.slots as usize), Some(if is_stopping { Duration::ZERO } else { SPARE_FOR }))
         }
+        // These containers keep their images from being evicted.
+        Kind::Unused => (UNUSED_MAX, Some(if is_stopping || needs_disk { Duration::ZERO } else { UNUSED_FOR })),
         Kind::Retired => (RETIRED_MAX, Some(if needs_disk { Duration::ZERO } else { config.failed_for })),
     };
     Limit { count, time }
@@ -203,6 +215,14 @@ pub(crate) fn renames_directories(job: &Job) -> bool {
 pub(crate) fn shares_with_siblings(job: &Job) -> bool {
     let features = &job.spec.features;
     wants_root(job) && features.shares_containers() && !features.fresh
+}
+
+/// For a sandbox that can run in a spare container, how many of them the worker may keep.
+pub(crate) fn spares_for(job: &Job) -> Option<usize> {
+    let features = &job.spec.features;
+    let is_plain = features.services.is_empty() && features.members().is_empty() && features.shape.gpus == 0;
+    let spares = features.sandbox.as_ref()?.spares.filter(|_| is_plain && !features.entrypoint && wants_root(job))?;
+    spares.get().try_into().ok()
 }
 
 /// Whether a step's container might be committed: when the step ends, while the container is kept for a child step, or

@@ -62,11 +62,7 @@ pub const METRICS: &[MetricDoc] = &[
         "Longest current wait of a ready step for a worker, or 0. At most 100 pools without workers are reported.",
         &[("pool", &[])],
     ),
-    gauge(
-        "longshore_pool_running",
-        "Steps and sandboxes, including spares, on the live workers of each pool.",
-        &[("pool", &[])],
-    ),
+    gauge("longshore_pool_running", "Steps and sandboxes on the live workers of each pool.", &[("pool", &[])]),
     gauge(
         "longshore_pool_slots",
         "Slots on the live workers of each pool. A slot runs one step at a time.",

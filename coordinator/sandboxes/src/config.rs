@@ -13,7 +13,7 @@ pub struct SandboxConfig {
     pub memory_bytes: u64,
     /// The scheduler reserves a sandbox's memory limit divided by this factor.
     pub overcommit: u32,
-    /// How many containers are started in advance for each template that is in use.
+    /// The most containers that a worker starts in advance for the sandboxes of one image.
     pub spares: u32,
     /// How many of its client's commands a sandbox's log records.
     pub history: u32,

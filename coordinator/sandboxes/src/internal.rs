@@ -55,7 +55,7 @@ impl Sandboxes {
             patience,
             extras: None,
         };
-        Box::pin(self.create_from(&by, &template.container.image, &template, wanted, false)).await
+        Box::pin(self.create_from(&by, &template.container.image, &template, wanted)).await
     }
 
     /// Ends a sandbox, unless it has ended. With an exit code its run passes or fails, and otherwise it is cancelled.

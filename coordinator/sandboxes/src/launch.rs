@@ -1,6 +1,7 @@
 //! Each sandbox is executed as a run. This module submits that run, waits for it to start, and finds out why it ended.
 
 use std::collections::BTreeSet;
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use longshore_core::view::StepView;
@@ -34,7 +35,6 @@ const QUEUE_MS_MAX: u64 = 45_000;
 const CANCEL_WAIT: Duration = Duration::from_secs(3);
 
 /// Everything that determines a sandbox's run.
-#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Launch {
     pub(crate) tenant: String,
     /// The template's name, for labels and error messages.
@@ -43,15 +43,17 @@ pub(crate) struct Launch {
     pub(crate) egress: Option<Egress>,
 }
 
+/// A sandbox that accepts calls.
+pub(crate) struct Started {
+    pub(crate) place: Place,
+    /// Whether its worker had started the container in advance.
+    pub(crate) is_in_spare: bool,
+}
+
 impl Sandboxes {
     /// Submits a sandbox's run. The policy and the tenant's limits apply as they do to any other run.
-    pub(crate) async fn submit_launch(
-        &self,
-        by: &Caller,
-        launch: &Launch,
-        priority: i32,
-    ) -> Result<RunId, SandboxError> {
-        let pipeline = self.pipeline_of(launch, priority).await?;
+    pub(crate) async fn submit_launch(&self, by: &Caller, launch: &Launch) -> Result<RunId, SandboxError> {
+        let pipeline = self.pipeline_of(launch).await?;
         self.submit(by, RunId::new(), pipeline).await
     }
 
@@ -65,9 +67,11 @@ impl Sandboxes {
         }
     }
 
-    pub(crate) async fn pipeline_of(&self, launch: &Launch, priority: i32) -> Result<Pipeline, SandboxError> {
+    pub(crate) async fn pipeline_of(&self, launch: &Launch) -> Result<Pipeline, SandboxError> {
         let Container { image, files, memory_bytes, cpus, equipment } = launch.container.clone();
         let is_internal = equipment.is_internal();
+        // Most equipment must be known when a container is created.
+        let spares = NonZeroU32::new(self.config.spares).filter(|_| equipment.is_empty());
         let Equipment {
             labels,
             pool,
@@ -84,13 +88,13 @@ impl Sandboxes {
         // A snapshot has the built image's files, and must not depend on the build's context being kept.
         let image = build.take_if(|_| files.is_some()).map_or(image, |build| build.reference(&launch.tenant));
         let mut step = self.step("sandbox", Parent::Image(image), Command::Argv(vec!["sandbox".to_owned()]));
-        let sandbox = Feature { reserved_bytes: self.reserved_bytes(&launch.container), files, members };
+        let sandbox = Feature { reserved_bytes: self.reserved_bytes(&launch.container), files, members, spares };
         step.spec.pool = pool.unwrap_or(step.spec.pool);
         let sudo = self.service.policy().await?.of(&step.spec.pool).is_none_or(|rules| rules.sudo);
         for service in &mut services {
             service.shape.sudo &= sudo;
         }
-        step.priority = priority + i32::from(is_helper);
+        step.priority = i32::from(is_helper);
         step.queue_timeout_ms = Some(if is_internal { TIMEOUT_MS_MAX } else { QUEUE_MS_MAX });
         step.spec.resources = Resources { memory_bytes: (!grows).then_some(memory_bytes), cpus, pids };
         step.spec.features = Features {
@@ -148,14 +152,16 @@ impl Sandboxes {
     }
 
     /// Waits until a sandbox accepts calls.
-    pub(crate) async fn wait_for_start(&self, run: RunId, template: &str) -> Result<Place, SandboxError> {
+    pub(crate) async fn wait_for_start(&self, run: RunId, template: &str) -> Result<Started, SandboxError> {
         let started = |step: &StepView| {
             if let Some(outcome) = &step.outcome {
                 return Some(Err(not_started(outcome, run, template)));
             }
             let attempt = step.attempts.last().filter(|it| it.started_at_ms.is_some() && it.outcome.is_none())?;
             let claim = AttemptId { run, execution: step.execution, attempt: attempt.attempt };
-            Some(Ok(Place { claim, worker: attempt.worker.clone()? }))
+            // P19: a container is named after the attempt that it was created for.
+            let is_in_spare = attempt.container.as_ref().is_some_and(|name| !name.contains(&step.execution.to_hex()));
+            Some(Ok(Started { place: Place { claim, worker: attempt.worker.clone()? }, is_in_spare }))
         };
         self.wait_for(run, started).await?
     }
@@ -184,7 +190,7 @@ impl Sandboxes {
         }
     }
 
-    /// The open runs of all sandboxes and spares (containers that were started in advance).
+    /// The open runs of all sandboxes.
     pub(crate) async fn open_runs(&self) -> Result<BTreeSet<RunId>, SandboxError> {
         let filter = RunFilter { state: Some(RunPhase::Open), ..RunFilter::default() };
         let runs = self.service.store.list_runs(&filter, u32::MAX).await?;

@@ -35,7 +35,7 @@
 //! | `expansion`, `build_steps`, `default_user`, `bare_image` | turn a recipe into the steps of a build |
 //! | `internal` | serves the sandboxes that the coordinator drives itself |
 //! | `upkeep` | handles timeouts, and notices sandboxes that have ended |
-//! | `launch`, `spares`, `room`, `patience` | start a sandbox's run, on demand or in advance, and find memory for it |
+//! | `launch`, `room`, `patience` | start a sandbox's run, and find memory for it |
 //! | `call`, `links` | reach a sandbox's supervisor through its worker |
 //! | `table`, `census` | keep the records of all sandboxes in the leader's memory, and their totals |
 //! | `finish`, `config`, `error` | define types that the other modules share |
@@ -67,7 +67,6 @@ mod recipe;
 mod requests;
 mod room;
 mod snapshots;
-mod spares;
 mod startup;
 mod table;
 mod target;
@@ -92,7 +91,6 @@ use self::links::Links;
 pub use self::patience::Patience;
 pub use self::recipe::{Action, Instruction, Recipe};
 pub use self::requests::{Resumption, Wanted};
-use self::spares::Spares;
 pub use self::table::Sandbox;
 use self::table::Table;
 pub use self::target::Target;
@@ -106,7 +104,6 @@ pub struct Sandboxes {
     pub service: Arc<Service>,
     table: Table,
     links: Links,
-    spares: Spares,
     /// The builds that have started, and have neither failed nor stored their template.
     open_builds: parking_lot::Mutex<BTreeSet<RunId>>,
     /// For a build whose files are lost: the build that replaces it.
@@ -125,7 +122,6 @@ impl Sandboxes {
             service,
             table: Table::default(),
             links: Links::default(),
-            spares: Spares::default(),
             open_builds: parking_lot::Mutex::default(),
             rebuilds: Mutex::default(),
             naming: Mutex::default(),

@@ -22,7 +22,7 @@ use longshore_wire::audit::Action;
 use tokio::time::Instant;
 
 use crate::call::CallError;
-use crate::launch::Launch;
+use crate::launch::{Launch, Started};
 use crate::lifecycle::{self, Event};
 use crate::patience::Patience;
 use crate::requests::{Resumption, Wanted};
@@ -34,9 +34,6 @@ use crate::{Sandbox, SandboxError, Sandboxes};
 
 /// The maximum combined size of a sandbox's metadata and variables, which the leader keeps in memory.
 const TEXT_BYTES_MAX: usize = 256 * 1024;
-
-/// A callback that builds a sandbox's record, given the place where its container has started.
-type RecordAt<'a> = dyn Fn(Place) -> Result<Record, SandboxError> + Sync + 'a;
 
 impl Sandboxes {
     /// Creates a sandbox from the template `name`, and waits until it is ready for commands.
@@ -58,9 +55,7 @@ impl Sandboxes {
         for packed in packs {
             self.service.store_packed(&template.tenant, packed).await?;
         }
-        // A spare would hold GPUs, locks and the memory of services that nobody may ask for.
-        let takes_spares = template.container.equipment.is_empty();
-        let created = self.create_from(by, name, &template, wanted.clone(), takes_spares).await;
+        let created = self.create_from(by, name, &template, wanted.clone()).await;
         if let (Ok(sandbox), Some(name)) = (&created, saved_name)
             && let Err(error) = self.save_template(&sandbox.record(), template.named(name)).await
         {
@@ -70,20 +65,18 @@ impl Sandboxes {
             && Box::pin(self.rebuild(&template, &wanted.patience)).await?
         {
             let (rebuilt, _) = Box::pin(self.equipped(by, &template.name.to_string(), &extras)).await?;
-            return Box::pin(self.create_from(by, name, &rebuilt, wanted, takes_spares)).await;
+            return Box::pin(self.create_from(by, name, &rebuilt, wanted)).await;
         }
         created
     }
 
-    /// Creates a sandbox from a template. Set `takes_spares` if more sandboxes are likely to use this template, so that
-    /// it is worth starting containers in advance.
+    /// Creates a sandbox from a template.
     pub(crate) async fn create_from(
         self: &Arc<Self>,
         by: &Caller,
         name: &str,
         template: &Template,
         wanted: Wanted,
-        takes_spares: bool,
     ) -> Result<Arc<Sandbox>, SandboxError> {
         let began = Instant::now();
         let Wanted {
@@ -117,51 +110,36 @@ impl Sandboxes {
             container: template.container.resized(sizes),
             egress: egress.filter(|it| needs_proxy(it) && !template.container.equipment.is_offline()),
         };
-        let token = random::hex::<32>();
         let created_at_ms = wall_ms();
-        let record_at = |place| {
-            Ok(Record {
-                id: id.clone(),
-                tenant: launch.tenant.clone(),
-                template: launch.template.clone(),
-                container: launch.container.clone(),
-                settings: settings.clone(),
-                service: template.service.clone(),
-                reach: Reach { egress: launch.egress.clone(), revision: 0 },
-                ports: ports.clone(),
-                metadata: metadata.clone(),
-                token: token.clone(),
-                created_at_ms,
-                timeout_ms,
-                on_timeout,
-                retention_ms,
-                lost_processes: false,
-                former_runs: Vec::new(),
-                request_id: request_id.clone(),
-                is_starting: template.service.is_some()
-                    || template.setup.is_some()
-                    || launch.container.equipment.may_have_programs(),
-                state: lifecycle::first_state(place, timeout_ms, wall_ms()),
-            })
+        let run = self.submit_launch(by, &launch).await?;
+        let Started { place, is_in_spare } = self.await_start(run, &launch, &patience).await?;
+        let Launch { tenant, container, egress, .. } = launch;
+        let record = Record {
+            is_starting: template.service.is_some()
+                || template.setup.is_some()
+                || container.equipment.may_have_programs(),
+            id,
+            tenant,
+            template: name.to_owned(),
+            container,
+            settings,
+            service: template.service.clone(),
+            reach: Reach { egress, revision: 0 },
+            ports,
+            metadata,
+            token: random::hex::<32>(),
+            created_at_ms,
+            timeout_ms,
+            on_timeout,
+            retention_ms,
+            lost_processes: false,
+            former_runs: Vec::new(),
+            request_id,
+            state: lifecycle::first_state(place.clone(), timeout_ms, wall_ms()),
         };
-        let spare = takes_spares.then(|| self.take_spare(&launch)).flatten();
-        let in_spare = match spare {
-            Some(run) => self.claim_spare(by, run, &launch, &record_at, &patience, extras.is_none()).await?,
-            None => None,
-        };
-        let container = if in_spare.is_some() { "spare" } else { "new" };
-        let record = if let Some(record) = in_spare {
-            record
-        } else {
-            let run = self.submit_launch(by, &launch, 0).await?;
-            self.claim(run, &launch, &record_at, &patience, extras.is_none()).await?
-        };
-        let place = record.place().cloned();
-        let sandbox = self.or_cancel(place, self.insert(record).await).await?;
+        self.claim(&place, &record, extras.is_none()).await?;
+        let sandbox = self.or_cancel(run, self.insert(record).await).await?;
         self.attend_in_background(&sandbox);
-        if takes_spares && !patience.has_left() {
-            self.restock(&launch);
-        }
         if let Err(error) = self.start_service(&sandbox, template.setup.as_deref(), patience.leaves()).await {
             if let Err(error) = self.end(&sandbox, Ending::Failed(error.to_string())).await {
                 tracing::warn!(%error, "cannot end a sandbox whose start command failed");
@@ -171,72 +149,40 @@ impl Sandboxes {
         if patience.has_left() {
             return self.end(&sandbox, Ending::Killed).await.and(Err(SandboxError::Abandoned));
         }
+        let container = if is_in_spare { "spare" } else { "new" };
         metrics::histogram!("longshore_sandbox_start_seconds", "container" => container).record(began.elapsed());
         Ok(sandbox)
     }
 
-    /// Turns a container that was started in advance (a spare) into the client's sandbox. Returns `None` if the
-    /// container is unusable.
-    async fn claim_spare(
-        self: &Arc<Self>,
-        by: &Caller,
-        run: RunId,
-        launch: &Launch,
-        record_at: &RecordAt<'_>,
-        patience: &Patience,
-        needs_shell: bool,
-    ) -> Result<Option<Record>, SandboxError> {
-        // This container was started in advance, so check the policy again in case it has changed. Then record the
-        // container's run in the audit log, which was not done when it started.
-        self.check_launch(launch).await?;
-        match self.claim(run, launch, record_at, patience, needs_shell).await {
-            Ok(record) if by.holder().is_some() => {
-                let audited = Audited { action: Action::Submit, run: Some(run), subject: "sandbox".to_owned() };
-                let changes = DocumentChanges::new();
-                let noted = self.service.audited(by, audited, |reply| Request::Documents { changes, reply }).await;
-                self.or_cancel(record.place().cloned(), noted.map(|()| Some(record)).map_err(SandboxError::from)).await
-            }
-            Err(error @ (SandboxError::NoRoom(_) | SandboxError::Preparing(_) | SandboxError::Abandoned))
-                if patience.is_due() || patience.has_left() =>
-            {
-                Err(error)
-            }
-            claimed => Ok(claimed.ok()),
-        }
-    }
-
     /// Returns `stored`, the result of saving a sandbox's record. If saving failed, first cancels the sandbox's run,
     /// because nobody could find a sandbox without a record.
-    async fn or_cancel<T>(&self, place: Option<Place>, stored: Result<T, SandboxError>) -> Result<T, SandboxError> {
-        if let (Some(place), Err(_)) = (place, &stored) {
-            self.cancel_or_log(place.claim.run).await;
+    async fn or_cancel<T>(&self, run: RunId, stored: Result<T, SandboxError>) -> Result<T, SandboxError> {
+        if stored.is_err() {
+            self.cancel_or_log(run).await;
         }
         stored
     }
 
-    /// Waits until the run has started, and sends its supervisor the sandbox's settings. The returned record is not
-    /// stored yet.
-    async fn claim(
+    /// Waits until a sandbox's run has started, and frees memory for it meanwhile.
+    async fn await_start(
         self: &Arc<Self>,
         run: RunId,
         launch: &Launch,
-        record_at: &RecordAt<'_>,
         patience: &Patience,
-        needs_shell: bool,
-    ) -> Result<Record, SandboxError> {
-        let place = tokio::select! {
+    ) -> Result<Started, SandboxError> {
+        tokio::select! {
             biased;
-            started = self.wait_for_start(run, &launch.template) => started?,
-            error = self.keep_making_room(run, &launch.container, patience) => {
-                return self.cancel(run).await.and(Err(error));
-            }
-        };
-        let record = record_at(place.clone())?;
+            started = self.wait_for_start(run, &launch.template) => started,
+            error = self.keep_making_room(run, &launch.container, patience) => self.cancel(run).await.and(Err(error)),
+        }
+    }
+
+    /// Sends a new supervisor the sandbox's settings. After an error, the sandbox's run is cancelled.
+    async fn claim(&self, place: &Place, record: &Record, needs_shell: bool) -> Result<(), SandboxError> {
         let shell = Call::File(FilePlace { user: Some("0".to_owned()), path: SHELL.to_owned() }, FileAction::Stat);
-        let live = live(&record);
+        let live = live(record);
         let reach = &record.reach;
-        let (has_shell, lives) =
-            tokio::join!(self.ask_at(&place, reach, &shell), self.tell_all(&place, &record, &live));
+        let (has_shell, lives) = tokio::join!(self.ask_at(place, reach, &shell), self.tell_all(place, record, &live));
         let error = match (has_shell, lives) {
             (Err(CallError::Failed(failure)), _) if needs_shell && failure.cause == Cause::NotFound => {
                 SandboxError::Invalid(format!(
@@ -248,9 +194,9 @@ impl Sandboxes {
                 "{error}; check in the log of worker {} whether it can reach its --coordinator",
                 place.worker
             )),
-            (_, Ok(())) => return Ok(record),
+            (_, Ok(())) => return Ok(()),
         };
-        self.cancel_or_log(run).await;
+        self.cancel_or_log(place.claim.run).await;
         Err(error)
     }
 
@@ -288,11 +234,11 @@ impl Sandboxes {
                 stored.container.files = Some(files.clone());
                 let launch = launch_of(&stored);
                 stored.reach.egress.clone_from(&launch.egress);
-                let run = self.submit_launch(&Caller::acting_for(&stored.tenant), &launch, 0).await?;
-                let record_at = |place| lifecycle::next(&stored, Event::Restart { place, timeout_ms }, wall_ms());
-                let next = self.claim(run, &launch, &record_at, &patience, false).await?;
-                let place = next.place().cloned();
-                self.or_cancel(place, self.update(sandbox, next, unwanted(files, 0)).await).await?;
+                let run = self.submit_launch(&Caller::acting_for(&stored.tenant), &launch).await?;
+                let place = self.await_start(run, &launch, &patience).await?.place;
+                let next = lifecycle::next(&stored, Event::Restart { place: place.clone(), timeout_ms }, wall_ms())?;
+                self.claim(&place, &next, false).await?;
+                self.or_cancel(run, self.update(sandbox, next, unwanted(files, 0)).await).await?;
                 drop(turn);
                 Box::pin(self.start_service(sandbox, None, std::future::pending())).await.map(|()| true)
             }
@@ -322,7 +268,7 @@ impl Sandboxes {
 
     /// Checks that a sandbox's settings are valid and that the pool's policy allows them, without submitting a run.
     async fn check_launch(&self, launch: &Launch) -> Result<(), SandboxError> {
-        let pipeline = self.pipeline_of(launch, 0).await?;
+        let pipeline = self.pipeline_of(launch).await?;
         longshore_pipeline::validate(&pipeline).map_err(SandboxError::Invalid)?;
         Ok(self.service.check_policy(&launch.tenant, &pipeline, by_step).await?)
     }

@@ -1,5 +1,4 @@
-//! Frees memory for a sandbox that is waiting to start. Spares (containers that were started in advance) are cancelled
-//! first. Then paused sandboxes lose their processes and keep only their files.
+//! Frees memory for a sandbox that is waiting to start: paused sandboxes lose their processes and keep only their files.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -54,8 +53,7 @@ impl Sandboxes {
         loop {
             sleep(PAUSE).await;
             pauses += 1;
-            let can_act =
-                patience.is_due() || patience.has_left() || self.spares.count() > 0 || self.table.census.paused() > 0;
+            let can_act = patience.is_due() || patience.has_left() || self.table.census.paused() > 0;
             if !can_act && !pauses.is_multiple_of(QUIET_PAUSES) {
                 continue;
             }
@@ -77,10 +75,7 @@ impl Sandboxes {
             if (waits.is_some() || has_waited_for_room) && patience.is_due() {
                 return SandboxError::NoRoom("no worker had room in time".to_owned());
             }
-            // First free memory by cancelling the unused containers that were started in advance. Dropping this future
-            // halfway is safe, because such containers eventually exit by themselves.
             if let Some(waits @ (Waits::Anywhere | Waits::At(_))) = waits
-                && !self.drop_spares(|_| true).await
                 && let Some(paused) = self.gives_way(&waits, self.reserved_bytes(container))
             {
                 paused.term().spawn(Arc::clone(self).take_memory_of(paused));

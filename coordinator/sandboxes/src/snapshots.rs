@@ -60,7 +60,7 @@ impl Sandboxes {
             patience,
             extras: Some(Box::default()),
         };
-        let forks = (0..count).map(|_| self.create_from(by, &record.template, &template, like_parent.clone(), false));
+        let forks = (0..count).map(|_| self.create_from(by, &record.template, &template, like_parent.clone()));
         let forks = join_all(forks).await;
         if like_parent.patience.has_left() {
             // Kill the copies of the sandbox that have already started, because the client has disconnected and will

@@ -315,8 +315,6 @@ impl Sandboxes {
         for run in builds {
             self.pin(run, false).await?;
         }
-        self.drop_spares(|launch| launch.tenant == tenant && gone.iter().any(|old| old.container == launch.container))
-            .await;
         Ok(!gone.is_empty())
     }
 

@@ -53,7 +53,7 @@ impl Sandboxes {
     }
 
     /// Loads the sandbox records, and cancels the sandbox runs that have no record. The previous leader left those runs
-    /// behind: they are containers that it started in advance, or sandboxes that it was creating or ending.
+    /// behind: it was creating or ending those sandboxes, or started them in advance before 0.5.0.
     async fn take_over(self: &Arc<Self>, term: &Term) -> Result<(), SandboxError> {
         let mut records = stored(&*self.service.store).await?;
         for half_started in records.extract_if(.., |record| record.is_starting).collect::<Vec<_>>() {
@@ -70,7 +70,10 @@ impl Sandboxes {
         for sandbox in self.table.load(term.clone(), records) {
             self.attend_in_background(&sandbox);
         }
-        self.cancel_in_background(unnamed.into_iter().collect());
+        for run in unnamed {
+            let sandboxes = Arc::clone(self);
+            term.spawn(async move { sandboxes.cancel_or_log(run).await });
+        }
         Ok(())
     }
 
@@ -79,7 +82,9 @@ impl Sandboxes {
         for (state, count) in [("running", census.running()), ("paused", census.paused())] {
             metrics::gauge!("longshore_sandboxes", "state" => state).set(count);
         }
-        metrics::gauge!("longshore_sandboxes", "state" => "spare").set(self.spares.count() as f64);
+        let alive = self.service.workers().into_iter().filter(|worker| worker.alive);
+        let spares: usize = alive.filter_map(|worker| worker.spares).map(usize::from).sum();
+        metrics::gauge!("longshore_sandboxes", "state" => "spare").set(spares as f64);
     }
 
     /// Gives a sandbox a task of its own, so that an idle one costs nothing, and an unreachable one delays no other.
@@ -182,7 +187,6 @@ struct Leading<'a>(&'a Sandboxes);
 impl Drop for Leading<'_> {
     fn drop(&mut self) {
         self.0.table.unload();
-        self.0.spares.clear();
         for state in ["running", "paused", "spare"] {
             metrics::gauge!("longshore_sandboxes", "state" => state).set(0.0);
         }

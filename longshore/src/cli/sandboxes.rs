@@ -179,8 +179,8 @@ pub(crate) struct ServedArgs {
     #[arg(long, env = "LONGSHORE_SANDBOX_OVERCOMMIT", value_name = "TIMES", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     sandbox_overcommit: u32,
 
-    /// How many sandboxes are started in advance for each template in use
-    #[arg(long, env = "LONGSHORE_SANDBOX_SPARES", value_name = "COUNT", default_value_t = 2, value_parser = clap::value_parser!(u32).range(..=64))]
+    /// The most containers that a worker starts in advance for the sandboxes of one image
+    #[arg(long, env = "LONGSHORE_SANDBOX_SPARES", value_name = "COUNT", default_value_t = 8, value_parser = clap::value_parser!(u32).range(..=64))]
     sandbox_spares: u32,
 
     /// How many commands of each sandbox are recorded for the web UI; 0 records none

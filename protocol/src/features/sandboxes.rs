@@ -2,6 +2,7 @@
 //! (P34).
 
 use std::net::{IpAddr, Ipv4Addr};
+use std::num::NonZeroU32;
 
 use serde::{Deserialize, Serialize};
 
@@ -22,6 +23,9 @@ pub struct Sandbox {
     /// a worker of 0.3.0 can serve.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub members: Vec<Member>,
+    /// How many spare containers the worker may keep for later sandboxes like this one. Stored since format 13.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spares: Option<NonZeroU32>,
 }
 
 impl Sandbox {

@@ -390,6 +390,12 @@ impl Reuse for FakeEngine {
         Ok(true)
     }
 
+    async fn base_for_switch(&self, image: &str) -> Result<Option<String>, EngineError> {
+        let state = self.enter("base_for_switch").await?;
+        let lowest = state.image(image).and_then(|image| image.layers.get(..1));
+        Ok(state.images.iter().find(|(_, other)| Some(&other.layers[..]) == lowest).map(|(id, _)| id.clone()))
+    }
+
     async fn ping(&self, name: &ContainerName) -> Result<(), EngineError> {
         self.enter("ping").await?.supervised(name, "ping").map(drop)
     }

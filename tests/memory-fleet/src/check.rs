@@ -31,7 +31,7 @@ impl Fleet {
         self.stop_coordinator().await;
     }
 
-    /// Cancels the open runs of sandboxes and spares. Returns whether all runs of the fleet had already settled.
+    /// Cancels the open runs of sandboxes. Returns whether all runs of the fleet had already settled.
     async fn end_sandboxes(&self) -> bool {
         for open in self.runs("sandboxes=true").await.iter().filter(|run| run.outcome.is_none() && !run.cancelling) {
             // The answer does not matter: the run may have settled meanwhile, and otherwise the next look finds it.

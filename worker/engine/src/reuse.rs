@@ -20,7 +20,7 @@ pub trait Reuse {
     /// that was adopted is unfit. One that was [sealed](crate::Snapshots::seal) also needs a [`switch`](Self::switch).
     fn reset(&self, container: &ContainerName) -> impl Future<Output = Result<Reset, EngineError>> + Send;
 
-    /// Gives a container that was reset the files of `image`, as if it had been created from that for `user`. Returns
+    /// Gives a container that is new or was reset the files of `image`, as if it had been created from that for `user`. Returns
     /// `false` and changes nothing if `image` is missing, lacks the `form`, or rests on another ordinary image than the
     /// container does. After an error, the container may only be destroyed.
     fn switch(
@@ -30,6 +30,9 @@ pub trait Reuse {
         form: SnapshotForm,
         user: Option<&str>,
     ) -> impl Future<Output = Result<bool, EngineError>> + Send;
+
+    /// The id of the ordinary image below `image`, if a new container on that can be [switched](Self::switch) to `image`.
+    fn base_for_switch(&self, image: &str) -> impl Future<Output = Result<Option<String>, EngineError>> + Send;
 
     /// Needs a supervisor. Checks that a container is still running. Call this only for a container that has not been
     /// used since its reset.

@@ -10,6 +10,7 @@ use longshore_protocol::{Shard, wire};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use crate::metrics::{BROKER_CONNECTED, HEARTBEATS_DROPPED, SLOTS_FREE};
+use crate::policy::Kind;
 use crate::state::context::Context;
 
 /// Sends heartbeats until the worker has stopped.
@@ -67,6 +68,7 @@ fn messages<E: Engine>(context: &Context<E>) -> Vec<Outgoing> {
         attempts: context.attempts.records(),
         snapshots: context.snapshots.all(),
         parked: context.pool.parked_claims(),
+        spares: context.pool.len(Kind::Unused).try_into().ok(),
         stamp_ms,
         full: context.attempts.waiting_for_space(),
         last_event,

@@ -1,4 +1,5 @@
-//! The containers that wait after their step: for a child (P19), for a sibling, or for a debug session (P31).
+//! The containers that wait after their step: for a child (P19), for a sibling, or for a debug session (P31). Those that
+//! were started in advance for sandboxes wait here too.
 //!
 //! A task holds a container's lock while it prepares, commits or takes the container. Only the containers that wait for
 //! a child (parked containers) are recorded on disk. The others are removed after a restart of the worker.
@@ -17,7 +18,7 @@ use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, OwnedMutexGuard};
 use tokio::time::Instant;
 
-use super::fork::Fork;
+use super::fork::{Fork, Scope};
 use super::losses::Losses;
 use crate::disk::log::{Durable, RecordLog};
 use crate::disk::records::{AttemptKey, Entry, ParkedContainer};
@@ -25,7 +26,7 @@ use crate::metrics::PARKED;
 use crate::policy::{Kind, Limit};
 
 /// A container that can be reset, so that another step can use it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Spare {
     /// The steps whose files the container has after a reset.
     pub(crate) fork: Fork,
@@ -40,12 +41,20 @@ pub(crate) struct Spare {
 impl Spare {
     /// How likely the container can serve a step: 0 is best. `None` if it must not.
     fn rank_for(&self, fork: &Fork) -> Option<usize> {
-        [self.fork == *fork, self.first == *fork, self.fork.kin == fork.kin].into_iter().position(|is_so| is_so)
+        let is_kin = self.fork.kin == fork.kin && kind_for(fork) == Kind::Spare;
+        [self.fork == *fork, self.first == *fork, is_kin].into_iter().position(|is_so| is_so)
     }
 
     /// The steps without which the container is of no use. That of a row's later step goes on with the next row.
     fn serves(&self) -> &Fork {
         if self.fork.kin.of_rows { &self.first } else { &self.fork }
+    }
+}
+
+fn kind_for(fork: &Fork) -> Kind {
+    match fork.kin.scope {
+        Scope::Run(_) => Kind::Spare,
+        Scope::Unused { .. } => Kind::Unused,
     }
 }
 
@@ -83,11 +92,21 @@ pub(crate) enum Waiting {
 }
 
 /// What a container is waiting for. Unlike [`Waiting`], this can be read without its lock.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq)]
 pub(crate) enum WaitsFor {
     ChildOf(AttemptId),
     Sibling(Box<Spare>),
     SessionOn(AttemptKey),
+}
+
+impl WaitsFor {
+    pub(crate) fn kind(&self) -> Kind {
+        match self {
+            Self::ChildOf(_) => Kind::Parked,
+            Self::Sibling(spare) => kind_for(&spare.fork),
+            Self::SessionOn(_) => Kind::Retired,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -110,11 +129,7 @@ impl Row {
     }
 
     pub(crate) fn kind(&self) -> Kind {
-        match self.waits_for {
-            WaitsFor::ChildOf(_) => Kind::Parked,
-            WaitsFor::Sibling(_) => Kind::Spare,
-            WaitsFor::SessionOn(_) => Kind::Retired,
-        }
+        self.waits_for.kind()
     }
 }
 
@@ -138,6 +153,8 @@ pub(crate) struct Pool {
     log: RecordLog,
     /// The waiting containers, oldest first.
     rows: Mutex<Vec<(Arc<Row>, Standing)>>,
+    /// Held from counting spares to adding one.
+    counting: Mutex<()>,
     changed: Notify,
     /// The reasons why containers could not be kept for a sibling.
     pub(crate) losses: Losses,
@@ -145,7 +162,13 @@ pub(crate) struct Pool {
 
 impl Pool {
     pub(crate) fn new(log: RecordLog) -> Self {
-        Self { log, rows: Mutex::default(), changed: Notify::new(), losses: Losses::default() }
+        Self {
+            log,
+            rows: Mutex::default(),
+            counting: Mutex::default(),
+            changed: Notify::new(),
+            losses: Losses::default(),
+        }
     }
 
     /// Adds a container to the pool. Nobody can take it until the returned lock is dropped. If the container is kept
@@ -215,7 +238,7 @@ impl Pool {
             let rank = |row: &Arc<Row>| {
                 if let WaitsFor::Sibling(spare) = &row.waits_for { spare.rank_for(fork) } else { None }
             };
-            let spares = self.staying(Kind::Spare);
+            let spares = self.staying(kind_for(fork));
             let best = spares.iter().filter_map(rank).min();
             let fitting = spares.into_iter().rev().filter(|row| best.is_some() && rank(row) == best);
             let locks: Vec<_> = fitting.map(|row| Box::pin(row.lock())).collect();
@@ -225,7 +248,7 @@ impl Pool {
             let (mut locked, ..) = select_all(locks).await;
             // Check that the container is still available. The container may have been chosen for eviction during its
             // reset.
-            let stays = self.staying(Kind::Spare).iter().any(|row| Arc::ptr_eq(row, &locked.row));
+            let stays = self.staying(kind_for(fork)).iter().any(|row| Arc::ptr_eq(row, &locked.row));
             if stays {
                 self.forget(&locked.row);
                 if let Waiting::Spare(spare) = locked.take() {
@@ -233,6 +256,14 @@ impl Pool {
                 }
             }
         }
+    }
+
+    /// Like [`add`](Self::add), unless the pool has `most` spares with these files and settings.
+    pub(crate) fn add_spare_below(&self, spare: Spare, most: usize) -> Option<Locked> {
+        let _counting = self.counting.lock();
+        let is_alike = |row: &&Arc<Row>| matches!(&row.waits_for, WaitsFor::Sibling(it) if it.fork == spare.fork);
+        let count = self.staying(kind_for(&spare.fork)).iter().filter(is_alike).count();
+        (count < most).then(|| self.add(Waiting::Spare(Box::new(spare))))
     }
 
     /// Removes the idle containers of the groups of sibling steps that `is_unneeded` selects, and waits until they are
@@ -356,7 +387,7 @@ mod tests {
 
     fn spare(step: &str) -> Spare {
         let ParkedContainer { claim, made_with, .. } = parked_of("parent");
-        let kin = Kin { run: RunId::new(), image: None, made_with, of_rows: false };
+        let kin = Kin { scope: Scope::Run(RunId::new()), image: None, made_with, of_rows: false };
         let fork = Fork { parent: Some(AttemptKey::of(&claim)), snapshot: SnapshotId("s".to_owned()), user: None, kin };
         Spare { first: fork.clone(), fork, is_sealed: false, container: parked_of(step).container }
     }

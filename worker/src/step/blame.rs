@@ -10,6 +10,7 @@
 //! | has not started, but starts in the control | the row has failed |
 //! | does not start in the control either | the pipeline is wrong, and the row is not scored |
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use longshore_engine::Engine;
@@ -25,7 +26,12 @@ use crate::state::context::Context;
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
 /// Applies the rule to an attempt that has ended. `was_interrupted` says that the worker has restarted during it.
-pub(super) async fn decide<E: Engine>(context: &Context<E>, task: &mut Task, end: End, was_interrupted: bool) -> End {
+pub(super) async fn decide<E: Engine>(
+    context: &Arc<Context<E>>,
+    task: &mut Task,
+    end: End,
+    was_interrupted: bool,
+) -> End {
     let reason = match &end.outcome {
         _ if task.job.spec.features.row.is_none() => return end,
         Outcome::Infra { reason, .. } => reason.clone(),

@@ -3,6 +3,8 @@
 
 use std::io::Cursor;
 
+use std::sync::Arc;
+
 use longshore_engine::{CommandSpec, Engine};
 use longshore_protocol::InfraStage;
 use longshore_protocol::features::{Features, StartControl, StepCopies};
@@ -20,7 +22,11 @@ const EMPTY_TAR: [u8; 1024] = [0; 1024];
 
 /// Replaces the task's container with the control's, and starts the step's program without letting it run. The caller
 /// must have the container removed. The task's job describes the control afterwards.
-pub(super) async fn start<E: Engine>(context: &Context<E>, task: &mut Task, control: StartControl) -> Result<(), End> {
+pub(super) async fn start<E: Engine>(
+    context: &Arc<Context<E>>,
+    task: &mut Task,
+    control: StartControl,
+) -> Result<(), End> {
     let StartControl { base, build, images, copies } = control;
     task.job.base = base.clone();
     task.job.images = images;

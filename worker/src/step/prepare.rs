@@ -1,5 +1,7 @@
 //! Prepares a step's workspace: finds its image or its parent's files, and adds the sources and inputs.
 
+use std::sync::Arc;
+
 use longshore_engine::{Created, Engine, EngineError, Image};
 use longshore_protocol::job::{Base, Handover};
 use longshore_protocol::outcome::InfraCause;
@@ -31,7 +33,7 @@ pub(super) enum Prepared {
 }
 
 /// Prepares the step's container. An `Err` says how the attempt ended before its command could start.
-pub(super) async fn prepare<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<Prepared, End> {
+pub(super) async fn prepare<E: Engine>(context: &Arc<Context<E>>, task: &mut Task) -> Result<Prepared, End> {
     let began = Instant::now();
     let prepared = prepare_container(context, task).await;
     // Stop counting this attempt as waiting for its parent's container even after an error, so that the parent's other
@@ -58,7 +60,7 @@ async fn end_phase<T>(task: &mut Task, began: Instant, prepared: Result<T, End>)
     prepared
 }
 
-async fn prepare_container<E: Engine>(context: &Context<E>, task: &mut Task) -> Result<Prepared, End> {
+async fn prepare_container<E: Engine>(context: &Arc<Context<E>>, task: &mut Task) -> Result<Prepared, End> {
     check_stop(&task.attempt.stop)?;
     exclusive::check_supported(context, &task.job).await?;
     if !context.config.ca_certificates.is_empty() && !context.supervised().await {
@@ -145,7 +147,7 @@ pub(super) async fn find_image<E: Engine>(
 
 /// Returns `false`, and leaves no container, if the step could tell that its sources were staged.
 async fn start_from_staged<E: Engine>(
-    context: &Context<E>,
+    context: &Arc<Context<E>>,
     task: &mut Task,
     staged: StagedSnapshot,
     fork: Option<Fork>,
@@ -165,7 +167,7 @@ async fn start_from_staged<E: Engine>(
 
 /// Reuses an idle container of the step's group of siblings (`fork`), or else creates a container from `image`.
 async fn start_from<E: Engine>(
-    context: &Context<E>,
+    context: &Arc<Context<E>>,
     task: &mut Task,
     image: String,
     fork: Option<Fork>,
@@ -174,7 +176,7 @@ async fn start_from<E: Engine>(
         return create_container(context, task, image, None).await;
     };
     let taken = task.workspace.take_spare(context, &task.attempt, &task.job, &fork).await;
-    if !taken.map_err(|error| End::infra(InfraStage::Prepare, format!("the worker's disk: {error}")).outside())? {
+    if !taken.map_err(|error| disk_failed(&error))? {
         create_container(context, task, image, Some(fork)).await?;
     }
     Ok(())
@@ -211,7 +213,7 @@ async fn ensure_form<E: Engine>(context: &Context<E>, task: &mut Task, image: &s
 }
 
 pub(super) async fn create_container<E: Engine>(
-    context: &Context<E>,
+    context: &Arc<Context<E>>,
     task: &mut Task,
     image: String,
     fork: Option<Fork>,
@@ -233,8 +235,14 @@ pub(super) async fn create_container<E: Engine>(
     if !task.job.spec.features.members().is_empty() {
         Box::pin(members::prepare(context, task, &image)).await?;
     }
-    let command = features::command_of(context, task);
-    let Created { volumes, .. } = match task.workspace.create(context, &task.job, image.clone(), command, fork).await {
+    let spec = task.workspace.describe(&task.job, image.clone(), features::command_of(context, task));
+    if let Some(fork) = fork.as_ref().filter(|_| spec.command.provided.sandbox) {
+        let taken = Box::pin(task.workspace.take_unused(context, &task.attempt, &task.job, &spec, fork)).await;
+        if taken.map_err(|error| disk_failed(&error))? {
+            return Ok(());
+        }
+    }
+    let Created { volumes, .. } = match task.workspace.create(context, &task.job, &spec, fork).await {
         Ok(created) => created,
         Err(error @ EngineError::NoImage { .. }) => return Err(image_lost(context, task, image, error).await),
         Err(EngineError::CannotStart { reason, .. }) if !task.job.spec.features.shape.is_empty() => {
@@ -294,6 +302,10 @@ async fn inject_files<E: Engine>(context: &Context<E>, task: &mut Task, staged: 
         task.note(&note).await;
     }
     Ok(())
+}
+
+fn disk_failed(error: &std::io::Error) -> End {
+    End::infra(InfraStage::Prepare, format!("the worker's disk: {error}")).outside()
 }
 
 fn check_stop(stop: &Stop) -> Result<(), End> {

@@ -124,7 +124,7 @@ async fn open_spool<E: Engine>(
     Ok(spool.showing(attempt.partials.clone()))
 }
 
-async fn run_task<E: Engine>(context: &Context<E>, task: &mut Task, found: FoundState) -> End {
+async fn run_task<E: Engine>(context: &Arc<Context<E>>, task: &mut Task, found: FoundState) -> End {
     let is_collected = matches!(found, FoundState::Result(_));
     let end = match found {
         FoundState::Nothing => match prepare::prepare(context, task).await {

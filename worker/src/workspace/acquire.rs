@@ -84,22 +84,13 @@ impl Workspace {
         found("lost", Inherited::Lost)
     }
 
-    /// Creates the workspace's container from an image or a snapshot that the Engine has. `command` is the first
-    /// command that it will run. `fork` names the step's siblings, if it can have any.
-    pub(crate) async fn create<E: Engine>(
-        &mut self,
-        context: &Context<E>,
-        job: &Job,
-        image: String,
-        command: CommandSpec,
-        fork: Option<Fork>,
-    ) -> Result<Created, EngineError> {
-        self.next = None;
-        let origin = fork.map(|fork| self.join(context, job, fork));
+    /// Describes the workspace's own container, on an image or a snapshot that the Engine has. `command` is the first
+    /// command that it will run.
+    pub(crate) fn describe(&self, job: &Job, image: String, command: CommandSpec) -> ContainerSpec {
         let name = self.container.clone();
         let MadeWith { tenant, network, shape } = self.made_with.clone();
         let hosts = job.spec.features.sidecars().map(|service| service.name.clone()).collect();
-        let spec = ContainerSpec {
+        ContainerSpec {
             name,
             image,
             command,
@@ -109,9 +100,21 @@ impl Workspace {
             shape,
             hosts,
             wants_root: policy::wants_root(job),
-        };
+        }
+    }
 
-        let created = container::create(context, &spec).await?;
+    /// Creates the container that [`describe`](Self::describe) has returned. `fork` names the step's siblings, if it can
+    /// have any.
+    pub(crate) async fn create<E: Engine>(
+        &mut self,
+        context: &Context<E>,
+        job: &Job,
+        spec: &ContainerSpec,
+        fork: Option<Fork>,
+    ) -> Result<Created, EngineError> {
+        self.next = None;
+        let origin = fork.map(|fork| self.join(context, job, fork));
+        let created = container::create(context, spec).await?;
         // Fail if the command was built for a supervisor, but supervisors turn out not to work. This happens when the
         // test results that an earlier worker saved for this Engine are outdated. A retry will use the correct mode.
         if context.config.findings.is_some() && context.supervised().await != self.supervised {

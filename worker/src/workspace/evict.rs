@@ -15,7 +15,7 @@ use super::{commit, container};
 use crate::disk::records::{AttemptKey, Entry, ParkedContainer};
 use crate::policy::{Cause, Kind};
 use crate::state::context::Context;
-use crate::state::pool::{Locked, Row, Waiting, WaitsFor};
+use crate::state::pool::{Locked, Row, Waiting};
 
 /// Evicts the oldest containers of a kind until their number is within the limit.
 pub(crate) async fn evict_surplus<E: Engine>(context: &Context<E>, kind: Kind) {
@@ -43,9 +43,8 @@ pub(crate) async fn evict_expired<E: Engine>(context: Arc<Context<E>>) {
             biased;
             () = context.shutdown.stopped.cancelled() => return,
             () = context.shutdown.stopping.cancelled(), if !was_stopping => {}
-            // Remove the containers that were kept for debugging. The Engine cannot store a new copy of a lost layer
-            // while a container still uses that layer.
-            _ = image_lost.changed() => drop(context.pool.give_up(|it| matches!(it, WaitsFor::SessionOn(_)))),
+            // The Engine cannot store a new copy of a lost layer while a container still uses that layer.
+            _ = image_lost.changed() => drop(context.pool.give_up(|it| matches!(it.kind(), Kind::Retired | Kind::Unused))),
             _ = pressure.changed() => {}
             () = changed => {}
             Some(()) = next => {}

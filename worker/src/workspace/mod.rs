@@ -9,7 +9,8 @@
 //!
 //! [`policy`] decides what happens to a container. [`acquire`], [`siblings`], [`commit`] and [`release`] apply those
 //! decisions. [`evict`] removes containers from the [pool](crate::state::pool), and [`adopt`] takes over parked
-//! containers after a restart. [`container`] creates and removes any container.
+//! containers after a restart. [`unused`] starts containers in advance for sandboxes. [`container`] creates and removes
+//! any container.
 
 mod acquire;
 pub(crate) mod adopt;
@@ -18,6 +19,7 @@ pub(crate) mod container;
 pub(crate) mod evict;
 mod release;
 mod siblings;
+mod unused;
 
 use longshore_engine::{ContainerName, Engine, SnapshotForm};
 use longshore_protocol::fit::MadeWith;

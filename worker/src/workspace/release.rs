@@ -105,7 +105,7 @@ impl Release {
                 match kind {
                     // Start at once, because a sibling is waiting for the container. The pool limits the number of
                     // these tasks.
-                    Kind::Spare => context.cleanups.start_now(cleanup),
+                    Kind::Spare | Kind::Unused => context.cleanups.start_now(cleanup),
                     Kind::Parked | Kind::Retired => context.cleanups.start(cleanup).await,
                 }
             }

@@ -42,17 +42,31 @@ impl Workspace {
             return Ok(false);
         }
         let Ok(Some(spare)) = timeout(RESET_WAIT, context.pool.take_spare(fork)).await else { return Ok(false) };
+        let Some(spare) = self.move_into(context, child, job, spare, fork).await? else { return Ok(false) };
+        self.next = Some(Next::Reset(Box::new(Spare { fork: fork.clone(), is_sealed: false, ..spare })));
+        Ok(true)
+    }
+
+    /// Makes a spare from the pool this step's container, with the files of `fork`. Returns `None` if it does not fit.
+    pub(super) async fn move_into<E: Engine>(
+        &mut self,
+        context: &Context<E>,
+        child: &AttemptHandle,
+        job: &Job,
+        spare: Spare,
+        fork: &Fork,
+    ) -> io::Result<Option<Spare>> {
         match fit(context, job, &spare, fork).await {
             Ok(true) => {}
             Ok(false) => {
                 drop(context.pool.add(Waiting::Spare(Box::new(spare))));
-                return Ok(false);
+                return Ok(None);
             }
             Err(error) => {
                 tracing::info!(container = %spare.container, %error, "cannot use a spare container");
                 context.pool.losses.add(fork.clone(), ContainerUse::ResetFailed);
                 container::remove(context, &spare.container).await;
-                return Ok(false);
+                return Ok(None);
             }
         }
         // P19: record the sibling's container in the same way as a container that was taken from a parent, so that a
@@ -71,9 +85,7 @@ impl Workspace {
         };
         // Assign the container to the workspace first, so that the attempt's end removes the container after an error.
         self.continue_in(&taken);
-        context.attempts.take_container(&child.claim, &taken).await?;
-        self.next = Some(Next::Reset(Box::new(Spare { fork: fork.clone(), is_sealed: false, ..spare })));
-        Ok(true)
+        context.attempts.take_container(&child.claim, &taken).await.map(|()| Some(spare))
     }
 
     /// Decides whether the container that the step is about to create will be reset for siblings. Returns why the step

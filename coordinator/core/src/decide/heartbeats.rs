@@ -83,6 +83,7 @@ impl Core {
         status.draining = heartbeat.draining;
         status.token_refused = heartbeat.token_refused;
         status.listed_at_ms = now;
+        status.spares = heartbeat.spares;
         status.parked = u32::try_from(heartbeat.parked.len()).unwrap_or(u32::MAX);
         let running = heartbeat.attempts.iter().filter(|record| !matches!(record.phase, Phase::Finished(_))).count();
         status.closed = heartbeat.disk_full

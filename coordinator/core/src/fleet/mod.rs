@@ -58,6 +58,7 @@ pub(crate) struct WorkerStatus {
     /// When the worker listed its snapshots.
     pub(crate) listed_at_ms: Millis,
     pub(crate) parked: u32,
+    pub(crate) spares: Option<std::num::NonZeroUsize>,
     pub(crate) disk_free_bytes: Option<u64>,
     /// Whether the worker takes no jobs, for example because it is draining or its disk is full.
     pub(crate) closed: bool,

@@ -259,6 +259,9 @@ pub struct WorkerView {
     /// The number of containers that the worker is keeping for child steps to reuse.
     #[serde(default)]
     pub parked: u32,
+    /// How many containers the worker has started in advance for sandboxes, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spares: Option<std::num::NonZeroUsize>,
     /// The free space on the disk of the worker's Docker Engine, if the worker can measure it.
     pub disk_free_bytes: Option<u64>,
     /// Whether the worker takes no steps because its Docker Engine's disk is nearly full.

@@ -81,6 +81,7 @@ impl Core {
                 silent_ticks: u32::try_from(self.fleet.silence(id)).unwrap_or(u32::MAX),
                 snapshots: status.map_or(0, |status| u32::try_from(status.snapshots.len()).unwrap_or(u32::MAX)),
                 parked: status.map_or(0, |status| status.parked),
+                spares: status.and_then(|status| status.spares),
                 disk_free_bytes: status.and_then(|status| status.disk_free_bytes),
                 disk_full: self.fleet.disk_is_full(id),
                 token_refused: status.is_some_and(|status| status.token_refused),

@@ -20,7 +20,8 @@ pub(crate) fn sandbox(files: Option<KeptFiles>) -> Vec<PlannedStep> {
     let mut step = step("s");
     step.spec.timeout_ms = 1_000_000_000;
     step.spec.resources.memory_bytes = Some(4 << 30);
-    step.spec.features.sandbox = Some(Box::new(Sandbox { reserved_bytes: 1 << 30, files, members: Vec::new() }));
+    step.spec.features.sandbox =
+        Some(Box::new(Sandbox { reserved_bytes: 1 << 30, files, members: Vec::new(), spares: None }));
     vec![step]
 }
 

@@ -30,18 +30,6 @@ async fn the_sandbox_that_was_paused_first_gives_its_memory_to_a_new_one() {
 }
 
 #[tokio::test]
-async fn a_spare_gives_way_before_a_paused_sandbox() {
-    let fleet = with_room_for(3).sandboxes_with(|config| config.spares = 1).start().await;
-    let paused = plain(&fleet).await;
-    plain(&fleet).await;
-    until_open_runs(&fleet, 3).await;
-    paused.post("pause", &json!({})).await.ok();
-    fleet.e2b_as("other").create(&json!({})).await;
-    assert!(record(&fleet, &paused).await["state"].get("stopped").is_some());
-    fleet.check_and_stop().await;
-}
-
-#[tokio::test]
 async fn a_request_that_waits_for_room_is_withdrawn_when_its_client_leaves() {
     let fleet = with_room_for(1).start().await;
     plain(&fleet).await;

@@ -1,123 +1,119 @@
-//! Containers that are started in advance.
+//! Containers that workers start in advance.
 
-use longshore_memory_fleet::{Builder, Fleet, eventually};
-use longshore_protocol::RunId;
-use longshore_supervisor::calls::{Call, Cause, FileAction};
-use serde_json::{Value, json};
+use longshore_engine::ContainerName;
+use longshore_memory_fleet::{Fleet, Sandbox, until};
+use serde_json::json;
 
-use crate::support::{audited, builder, failed, is_live, open_runs, plain, run_of, set_policy, until_open_runs};
+use crate::support::{MIB, builder, containers, plain, run_of, until_containers};
 
-fn with_spares(count: u32) -> Builder {
-    builder().sandboxes_with(move |config| config.spares = count)
+async fn with_spares(count: u32) -> Fleet {
+    builder().sandboxes_with(move |config| config.spares = count).start().await
 }
 
-/// Asks for two sandboxes, and returns the run of the spare that follows them.
-async fn warm_up(fleet: &Fleet, wanted: &Value) -> RunId {
-    let mut taken = Vec::new();
-    for count in 1..=2 {
-        taken.push(run_of(fleet, &fleet.e2b().create(wanted).await).await);
-        assert!(count == 2 || open_runs(fleet).await.len() == 1, "one request starts no spare");
+async fn container_of(fleet: &Fleet, sandbox: &Sandbox) -> ContainerName {
+    let run = fleet.run(run_of(fleet, sandbox).await).await;
+    ContainerName::parse(run.steps[0].attempts[0].container.as_ref().unwrap()).unwrap()
+}
+
+/// Waits until the Engine has so many containers beside those of the sandboxes, and returns them.
+async fn spares(fleet: &Fleet, sandboxes: &[&Sandbox], count: usize) -> Vec<ContainerName> {
+    until_containers(fleet, sandboxes.len() + count).await;
+    let mut all = containers(fleet).await;
+    for sandbox in sandboxes {
+        let own = container_of(fleet, sandbox).await;
+        all.retain(|name| *name != own);
     }
-    let spare = async || open_runs(fleet).await.iter().map(|it| it.run).find(|run| !taken.contains(run));
-    let spare = eventually("a spare is submitted", spare).await;
-    let has_started = async || fleet.run(spare).await.steps[0].attempts.first()?.started_at_ms;
-    eventually("the spare has started", has_started).await;
-    spare
+    all
 }
 
 #[tokio::test]
-async fn the_third_sandbox_of_a_template_is_a_spare_and_enters_the_audit_log_when_it_is_taken() {
-    let fleet = with_spares(1).start().await;
-    let spare = warm_up(&fleet, &json!({})).await;
-    assert!(audited(&fleet, spare).await.is_empty());
-    assert_ne!(run_of(&fleet, &fleet.e2b().create(&json!({ "memoryMB": 64 })).await).await, spare);
-    assert_ne!(run_of(&fleet, &fleet.e2b_as("other").create(&json!({})).await).await, spare);
+async fn a_spare_serves_a_new_template_of_its_image_with_that_templates_files_and_limits() {
+    let fleet = with_spares(1).await;
+    let first = plain(&fleet).await;
+    first.run("echo kept > /tmp/f").await;
+    first.post("snapshots", &json!({ "name": "saved" })).await.ok();
+    let waiting = spares(&fleet, &[&first], 1).await;
 
-    let third = fleet.e2b().create(&json!({ "envVars": { "A": "a" } })).await;
-    assert_eq!(run_of(&fleet, &third).await, spare);
-    assert_eq!(third.run("echo $A").await, "a\n");
-    assert_eq!(audited(&fleet, spare).await, ["submit"]);
-    until_open_runs(&fleet, 6).await;
+    let second = fleet.e2b().create(&json!({ "templateID": "saved", "memoryMB": 64, "envVars": { "A": "a" } })).await;
+    assert_eq!([container_of(&fleet, &second).await], *waiting);
+    assert_eq!(second.run("echo $A; cat /tmp/f").await, "a\nkept\n");
+    assert_eq!(fleet.engine(0).limits(&waiting[0]).unwrap().memory_bytes, Some(64 * MIB));
+
+    let waiting = spares(&fleet, &[&first, &second], 1).await;
+    let third = plain(&fleet).await;
+    assert_eq!([container_of(&fleet, &third).await], *waiting);
+    assert_eq!(third.run("cat /tmp/f || echo missing").await, "missing\n");
+    assert_eq!(fleet.runs("sandboxes=true").await.len(), 3, "a spare is no run");
     fleet.check_and_stop().await;
 }
 
 #[tokio::test]
-async fn a_stock_is_refilled_only_to_its_size() {
-    let fleet = with_spares(2).start().await;
-    plain(&fleet).await;
-    for sandboxes in 2..=4 {
-        plain(&fleet).await;
-        until_open_runs(&fleet, sandboxes + 2).await;
+async fn a_stock_grows_with_its_use_and_no_container_serves_twice() {
+    let fleet = with_spares(3).await;
+    let mut used = Vec::new();
+    for stock in [1, 2, 3, 3] {
+        let sandbox = plain(&fleet).await;
+        used.push(container_of(&fleet, &sandbox).await);
+        sandbox.kill().await.ok();
+        let is_stock = |all: Vec<_>| all.len() == stock && all.iter().all(|name| !used.contains(name));
+        until(&format!("there are {stock} unused containers"), async || is_stock(containers(&fleet).await)).await;
     }
-    // Submissions are handled in order, so a surplus spare would exist once this sandbox does.
-    fleet.e2b_as("other").create(&json!({})).await;
-    assert_eq!(fleet.runs("sandboxes=true").await.len(), 7);
     fleet.check_and_stop().await;
 }
 
 #[tokio::test]
-async fn a_tenant_with_limits_and_a_sandbox_with_equipment_get_no_spares() {
-    for (limit, wanted) in
-        [("runs=9", json!({})), ("steps=9", json!({})), ("bytes=1GiB", json!({ "longshore": { "grows": true } }))]
-    {
-        let fleet = with_spares(1).coordinator(move |config, _| config.limits.add(limit).unwrap()).start().await;
-        for _ in 0..3 {
-            fleet.e2b().create(&wanted).await;
-        }
-        fleet.e2b_as("other").create(&json!({})).await;
-        assert_eq!(fleet.runs("sandboxes=true").await.len(), 4, "{limit}");
-        fleet.check_and_stop().await;
+async fn forks_take_spares() {
+    let fleet = with_spares(2).await;
+    let first = plain(&fleet).await;
+    spares(&fleet, &[&first], 1).await;
+    let second = plain(&fleet).await;
+    let mut waiting = spares(&fleet, &[&first, &second], 2).await;
+    second.post("fork", &json!({ "count": 2 })).await.ok();
+    for run in fleet.runs("sandboxes=true").await {
+        let container = fleet.run(run.run).await.steps[0].attempts[0].container.clone().unwrap();
+        waiting.retain(|name| name.as_str() != container);
     }
-}
-
-#[tokio::test]
-async fn an_unusable_spare_is_replaced_by_a_new_container() {
-    let is_stat = |call: &Call| matches!(call, Call::File(_, FileAction::Stat));
-    for is_meant in [is_live, is_stat] {
-        let fleet = with_spares(1).start().await;
-        let spare = warm_up(&fleet, &json!({})).await;
-        fleet.engine(0).reply_next(is_meant, failed(Cause::NotFound));
-        assert_ne!(run_of(&fleet, &plain(&fleet).await).await, spare);
-        fleet.settled(spare).await;
-        fleet.check_and_stop().await;
-    }
-}
-
-#[tokio::test]
-async fn a_spare_does_not_escape_a_newer_policy() {
-    let fleet = with_spares(1).start().await;
-    warm_up(&fleet, &json!({})).await;
-    set_policy(&fleet, "{networks: []}").await;
-    fleet.e2b().post("/sandboxes", &json!({})).await.assert_error(403, "network");
+    assert_eq!(waiting, []);
     fleet.check_and_stop().await;
 }
 
 #[tokio::test]
-async fn the_next_leader_cancels_the_spares_of_the_last() {
-    let mut fleet = with_spares(1).start().await;
-    let spare = warm_up(&fleet, &json!({})).await;
-    let pipeline = fleet.submit("name: p\nsteps: [{name: a, image: i, run: await go}]").await;
-    fleet.restart_coordinator().await;
-    fleet.settled(spare).await;
-    assert_eq!(open_runs(&fleet).await.len(), 2);
-    assert!(!fleet.run(pipeline).await.summary.cancelling);
-    fleet.engine(0).raise("go");
+async fn another_image_another_tenant_and_equipment_get_new_containers() {
+    let fleet = with_spares(1).await;
+    let first = plain(&fleet).await;
+    let waiting = spares(&fleet, &[&first], 1).await;
+    for sandbox in [
+        fleet.e2b().create(&json!({ "templateID": "other/image:1" })).await,
+        fleet.e2b_as("other").create(&json!({})).await,
+        fleet.e2b().create(&json!({ "longshore": { "grows": true } })).await,
+    ] {
+        assert_ne!(container_of(&fleet, &sandbox).await, waiting[0]);
+    }
     fleet.check_and_stop().await;
 }
 
 #[tokio::test]
-async fn deleting_a_template_cancels_its_spares_and_no_others() {
-    let fleet = with_spares(1).start().await;
-    let original = fleet.e2b().create(&json!({ "memoryMB": 64 })).await;
-    for name in ["used", "unused"] {
-        original.post("snapshots", &json!({ "name": name })).await.ok();
-    }
-    original.kill().await.ok();
-    until_open_runs(&fleet, 0).await;
-    let spare = warm_up(&fleet, &json!({ "templateID": "used" })).await;
-    fleet.e2b().delete("/templates/unused").await.ok();
-    assert_eq!(fleet.run(spare).await.summary.outcome, None);
-    fleet.e2b().delete("/templates/used").await.ok();
-    fleet.settled(spare).await;
+async fn a_spare_that_has_died_costs_no_attempt() {
+    let fleet = with_spares(1).await;
+    let first = plain(&fleet).await;
+    let waiting = spares(&fleet, &[&first], 1).await;
+    fleet.engine(0).kill(&waiting[0]);
+    let second = plain(&fleet).await;
+    assert_ne!(container_of(&fleet, &second).await, waiting[0]);
+    assert!(!containers(&fleet).await.contains(&waiting[0]));
+    fleet.check_and_stop().await;
+}
+
+#[tokio::test]
+async fn a_sandbox_in_a_spare_survives_a_restart_of_its_worker() {
+    let mut fleet = with_spares(1).await;
+    let first = plain(&fleet).await;
+    spares(&fleet, &[&first], 1).await;
+    let second = plain(&fleet).await;
+    second.run("echo kept > /tmp/f").await;
+    spares(&fleet, &[&first, &second], 1).await;
+    fleet.restart_worker(0).await;
+    assert_eq!(second.run("cat /tmp/f").await, "kept\n");
+    spares(&fleet, &[&first, &second], 0).await;
     fleet.check_and_stop().await;
 }

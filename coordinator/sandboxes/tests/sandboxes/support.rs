@@ -76,7 +76,7 @@ pub(crate) async fn lose_snapshots(fleet: &Fleet) {
     until("the coordinator knows that the snapshots are gone", async || known().await == 0).await;
 }
 
-/// The runs of sandboxes and spares that have not settled.
+/// The runs of sandboxes that have not settled.
 pub(crate) async fn open_runs(fleet: &Fleet) -> Vec<RunSummary> {
     fleet.runs("sandboxes=true").await.into_iter().filter(|run| run.outcome.is_none()).collect()
 }

@@ -71,6 +71,11 @@ impl Reuse for DockerEngine {
         Box::pin(lifecycle::switch(&self.parts, container, image, form, user)).await
     }
 
+    async fn base_for_switch(&self, image: &str) -> Result<Option<String>, EngineError> {
+        let switches = self.may_give_roots() && self.parts.supervisors.runtime().is_none();
+        Ok(self.parts.snapshots.stack(image).await?.filter(|_| switches).map(|stack| stack.base.id))
+    }
+
     async fn ping(&self, container: &ContainerName) -> Result<(), EngineError> {
         self.parts.supervisors.ping(container).await
     }

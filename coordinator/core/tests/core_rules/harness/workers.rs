@@ -139,6 +139,7 @@ impl TestCore {
             stamp_ms: 0,
             full: Vec::new(),
             last_event: sender.number,
+            spares: None,
             disk_free_bytes: None,
             disk_full: false,
             token_refused: false,

@@ -36,7 +36,11 @@ macro_rules! on_both {
     };
 }
 
-on_both!(a_reset_undoes_everything, a_sealed_container_goes_on_with_any_files_on_its_image);
+on_both!(
+    a_reset_undoes_everything,
+    a_sealed_container_goes_on_with_any_files_on_its_image,
+    a_new_container_on_a_snapshots_base_gets_its_files
+);
 
 async fn a_reset_undoes_everything<E: Engine>(bench: Bench<E>) {
     let image = bench.image(&[("/data/of-the-image", "image\n")], &["/volume", "/var/cache"]).await;
@@ -79,6 +83,19 @@ async fn a_sealed_container_goes_on_with_any_files_on_its_image<E: Engine>(bench
     }
     bench.engine.destroy(&container).await.unwrap();
     assert!(bench.engine.ping(&container).await.is_err());
+    bench.clean().await;
+}
+
+async fn a_new_container_on_a_snapshots_base_gets_its_files<E: Engine>(bench: Bench<E>) {
+    let (engine, snapshot) = (&bench.engine, bench.snapshot());
+    let parent = bench.resettable(bench.spec("true")).await;
+    assert_eq!(bench.run_in(&parent, "echo one > /f").await.code(), 0);
+    engine.seal(&parent, &snapshot, SnapshotForm::Fastest, &bench.duty.dir).await.unwrap();
+    let base = engine.base_for_switch(snapshot.as_str()).await.unwrap().unwrap();
+    let unused = bench.resettable(bench.spec_on(&base, "true")).await;
+    assert!(engine.switch(&unused, snapshot.as_str(), SnapshotForm::Fastest, None).await.unwrap());
+    assert_eq!(bench.run_in(&unused, "cat /f").await.text(), "one\n");
+    assert_eq!(engine.base_for_switch(bench.snapshot().as_str()).await.unwrap(), None);
     bench.clean().await;
 }
 
