@@ -36,7 +36,7 @@ fuzz: ## fuzzes each parser for ten minutes; FOR=60 TARGETS=proxy,rows runs less
 	@scripts/fuzz.sh $(or $(FOR),600) $(TARGETS)
 
 bench: ## runs the benchmarks; ROWS=chain10,idle selects rows of their table, ROWS=rest continues
-	@scripts/bench.sh $(if $(ROWS),--rows $(ROWS)) $(if $(RUNS),--runs $(RUNS))
+	@scripts/bench.sh $(if $(ROWS),--rows $(ROWS)) $(if $(RUNS),--runs $(RUNS)) $(ARGS)
 
 lint: ## runs all linters and type checkers, as in CI
 	@scripts/lint.sh

@@ -4,7 +4,7 @@
 # docs/internals/benchmarks.md. A full run takes hours, mostly for the rows `core`, `scale` and `million`. Other work on
 # the machine changes the results.
 #
-#   bench.sh [--rows NAME,...] [--runs N]
+#   bench.sh [--rows NAME,... [--containerd] [--user]] [--runs N]
 #   bench.sh --rows rest [--runs N]     continues the last run of all rows
 #   bench.sh --list
 #

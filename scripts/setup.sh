@@ -9,7 +9,7 @@
 #                    postgres, crane and some Python packages
 #   setup.sh human-eval
 #                    the PyPI package of that name and pandas, for the fleet's rows that run examples/batch
-#   setup.sh bench   what web needs, an image registry, Gitea, perf, a newer Docker Engine, and Python wheels and Django
+#   setup.sh bench   what web needs, an image registry, Gitea, perf, gVisor, a newer Docker Engine, and Python wheels and Django
 #   setup.sh web     what demo needs, Chromium, nginx, cargo-nextest, Maven with Surefire, axe-core, and the Python
 #                    packages of tests/web
 #   setup.sh security
@@ -122,7 +122,7 @@ END
     if [ "$1" = test ]; then printf '%s\n' 'have pgbouncer | pgbouncer' 'have zsh | zsh' 'have fish | fish'; fi
     if [[ $1 =~ ^(chaos|bench|sandboxes|docker)$ ]]; then echo 'have pgrep          | procps'; fi
     if [[ $1 =~ ^(security|hosts)$ ]]; then echo 'have mke2fs         | e2fsprogs'; fi
-    if [[ $1 =~ ^(test|security|sandboxes)$ ]]; then echo 'have runsc          | runsc'; fi
+    if [[ $1 =~ ^(test|bench|security|sandboxes)$ ]]; then echo 'have runsc          | runsc'; fi
     if [[ $1 =~ ^(bench|web|security|forge)$ ]]; then echo 'have npm            | npm'; fi
     if [[ $1 =~ ^(chaos|bench|web|security|sandboxes|scores)$ ]]; then cat <<'END'
 have sudo           | sudo

@@ -39,7 +39,7 @@ use tokio::process::Command;
 use crate::failure::Result;
 use crate::kept::Kept;
 use crate::measure::Measurement;
-use crate::options::{Options, Rows, USAGE};
+use crate::options::{Options, Rows, Setting, USAGE};
 use crate::rows::Name;
 use crate::rows::core_scale;
 use crate::testbed::{Testbed, output_of};
@@ -58,7 +58,7 @@ async fn main() -> ExitCode {
             list();
             ExitCode::SUCCESS
         }
-        Ok(Options::Run { rows, runs }) => exit_code(Box::pin(run(&rows, runs)).await),
+        Ok(Options::Run { rows, runs, setting }) => exit_code(Box::pin(run(&rows, runs, setting)).await),
         Err(message) => {
             eprintln!("{message}\n\n{USAGE}");
             ExitCode::from(2)
@@ -84,9 +84,9 @@ fn exit_code(problems: Result<Vec<String>>) -> ExitCode {
 }
 
 /// Measures the selected benchmarks. Returns the problems of the report.
-async fn run(rows: &Rows, runs: usize) -> Result<Vec<String>> {
+async fn run(rows: &Rows, runs: usize, setting: Setting) -> Result<Vec<String>> {
     let began = Instant::now();
-    let testbed = Testbed::find().await?;
+    let testbed = Testbed::find(setting).await?;
     let machine = testbed.machine().await?;
     let dir = testbed.dir.join("rows");
     let (rows, kept) = match rows {
@@ -110,7 +110,7 @@ async fn run(rows: &Rows, runs: usize) -> Result<Vec<String>> {
     let file = testbed.dir.join("report.json");
     report::write_json(&file, &entries)?;
     println!("\n{}", report::table(&entries));
-    println!("{machine}");
+    println!("{machine}{}", if setting.as_user { "- as an ordinary user\n" } else { "" });
     // Write the documentation pages only if all benchmarks were measured without a problem.
     if kept.is_some() && problems.is_empty() {
         report::write_pages(&entries, &machine, runs)?;

@@ -44,6 +44,9 @@ class Ours:
     def run(self, box, command):
         return box.commands.run(command).stdout
 
+    def save(self, box):
+        return box.create_snapshot().snapshot_id
+
     def fork(self, box):
         with ThreadPoolExecutor(FORKS) as pool:
             return list(pool.map(self.greeted, box.fork(count=FORKS)))
@@ -72,9 +75,12 @@ class Docker:
     def run(self, container, command):
         return container.exec_run([*SHELL, command]).output.decode()
 
+    def save(self, container):
+        return container.commit().id
+
     def fork(self, container):
         with ThreadPoolExecutor(FORKS) as pool:
-            return list(pool.map(self.start, [container.commit().id] * FORKS))
+            return list(pool.map(self.start, [self.save(container)] * FORKS))
 
     def put(self, container, file):
         with file.with_suffix(".tar").open("rb") as source:
@@ -112,11 +118,14 @@ def start_ms(side, names):
     return statistics.median(map(once, names))
 
 
-def renamed(image):
-    """Gives the image a new name, so that it is a template that has never been requested."""
-    name = f"longshore-bench/new:{uuid.uuid4().hex}"
-    engine.images.get(image).tag(name)
-    return name
+def new_templates(side, image):
+    """Makes templates that have never been requested, each with a file of its own on top of the image."""
+    box, names = side.start(image), []
+    for _ in range(STARTS):
+        side.run(box, f"echo {uuid.uuid4()} >/tmp/template")
+        names.append(side.save(box))
+    side.remove(box)
+    return names
 
 
 def large_file(folder):
@@ -131,10 +140,8 @@ def large_file(folder):
 
 
 def work(side, image, folder):
-    # A template counts as being in use only from its second request on.
-    side.remove(side.start(image))
     box = side.start(image)
-    in_use, new = start_ms(side, [image] * STARTS), start_ms(side, [renamed(image) for _ in range(STARTS)])
+    in_use, new = start_ms(side, [image] * STARTS), start_ms(side, new_templates(side, image))
     time.sleep(REST_S)
     command = command_ms(side, box)
 

@@ -3,10 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use longshore_tests::{Fleet, FleetBuilder, binary, services};
+use longshore_tests::{Fleet, FleetBuilder, binary, process, services};
 use tokio::process::Command;
 
 use crate::failure::{Failure, Result};
+use crate::options::Setting;
 
 /// The image of most steps: busybox and [`WORKLOAD`].
 pub(crate) const IMAGE: &str = "longshore-bench/base:latest";
@@ -34,6 +35,8 @@ pub(crate) struct Testbed {
     pub(crate) engine_pid: u32,
     /// The Engine's image store: [`OVERLAY2`] or [`CONTAINERD`].
     pub(crate) store: &'static str,
+    /// Whether workers and local runs belong to an ordinary user.
+    pub(crate) as_user: bool,
     /// The image of the steps.
     pub(crate) image: &'static str,
     pub(crate) amqp: String,
@@ -46,7 +49,7 @@ pub(crate) struct Testbed {
 }
 
 impl Testbed {
-    pub(crate) async fn find() -> Result<Self> {
+    pub(crate) async fn find(Setting { on_containerd, as_user }: Setting) -> Result<Self> {
         let dir = services::target_dir().join("bench");
         std::fs::create_dir_all(dir.join("work"))?;
         let (engine, engine_pid) = find_engine(OVERLAY2, 1)?;
@@ -54,6 +57,7 @@ impl Testbed {
             engine,
             engine_pid,
             store: OVERLAY2,
+            as_user,
             image: IMAGE,
             amqp: env("LONGSHORE_TEST_AMQP")?,
             docker: env("LONGSHORE_BENCH_DOCKER")?,
@@ -62,7 +66,7 @@ impl Testbed {
             dir,
         };
         testbed.make_image().await?;
-        Ok(testbed)
+        if on_containerd { testbed.on_containerd().await } else { Ok(testbed) }
     }
 
     /// A testbed that uses the second Docker Engine, which gets the same image.
@@ -122,7 +126,7 @@ impl Testbed {
 
     /// The builder behind `start_coordinator`, for benchmarks that change its settings.
     pub(crate) fn coordinator(&self) -> FleetBuilder {
-        Fleet::new().amqp(&self.amqp).lease_secs(LEASE_SECS)
+        Fleet::new().amqp(&self.amqp).lease_secs(LEASE_SECS).ordinary_workers(self.as_user)
     }
 
     /// `docker ARGS` on the Engine.
@@ -139,10 +143,17 @@ impl Testbed {
 
     /// `longshore ARGS` on the Engine, without a fleet. The command runs in `dir` and keeps its state there.
     pub(crate) fn longshore(&self, dir: &Path, args: &[&str]) -> Command {
-        let mut command = Command::new(binary::longshore());
-        command.args(args).args(["--docker", &self.engine]).current_dir(dir).env("LONGSHORE_STATE", dir.join("state"));
+        let state = self.state_in(dir);
+        let launcher = self.as_user.then(|| process::as_ordinary_user(&self.engine, &state)).unwrap_or_default();
+        let mut command = process::command(&launcher);
+        command.args(args).args(["--docker", &self.engine]).current_dir(dir).env("LONGSHORE_STATE", state);
         command.stdin(Stdio::null());
         command
+    }
+
+    /// The state directory of [`longshore`](Self::longshore).
+    pub(crate) fn state_in(&self, dir: &Path) -> PathBuf {
+        dir.join(if self.as_user { "user-state" } else { "state" })
     }
 
     /// A sentence with the Engine's version and storage driver.

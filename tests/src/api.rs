@@ -95,7 +95,7 @@ impl Fleet {
     pub async fn cli(&self, args: &[&str]) -> String {
         let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
         let env = [("LONGSHORE_COORDINATOR".to_owned(), self.url(""))];
-        let (code, lines) = Process::start_with(&args[0], &args, &env, None).exits().await;
+        let (code, lines) = Process::start_with(&args[0], &args, &env, &[]).exits().await;
         let output = lines.join("\n");
         assert_eq!(code, 0, "longshore {args:?}: {output}");
         output
@@ -103,7 +103,7 @@ impl Fleet {
 
     /// Runs `longshore secret set NAME` with the value on its standard input.
     pub async fn set_secret(&self, name: &str, value: &str) {
-        let mut command = process::command(None);
+        let mut command = process::command(&[]);
         command.args(["secret", "set", name]).env("LONGSHORE_COORDINATOR", self.url(""));
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
         let mut child = command.spawn().expect("longshore starts");

@@ -20,6 +20,7 @@ pub struct FleetBuilder {
     coordinators: Option<Endpoints>,
     coordinator_args: Vec<String>,
     keeps_secrets: bool,
+    has_ordinary_workers: bool,
     env: Vec<(String, String)>,
 }
 
@@ -62,6 +63,13 @@ impl FleetBuilder {
 
     fn last_worker(&mut self) -> &mut WorkerSpec {
         &mut self.workers.last_mut().expect("add a worker first").1
+    }
+
+    /// Says whether the workers run as an ordinary user, which needs a test that is root.
+    #[must_use]
+    pub fn ordinary_workers(mut self, are_ordinary: bool) -> Self {
+        self.has_ordinary_workers = are_ordinary;
+        self
     }
 
     /// Gives the coordinator more arguments.
@@ -135,6 +143,7 @@ impl FleetBuilder {
             database,
             coordinator: None,
             coordinator_args: self.coordinator_args,
+            has_ordinary_workers: self.has_ordinary_workers,
             env: self.env,
             workers,
             http: longshore_protocol::http::plain().no_proxy().build().expect("no TLS to set up"),

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use crate::builder::FleetBuilder;
 use crate::engine::{containers, docker};
 use crate::postgres::Database;
-use crate::process::Process;
+use crate::process::{Process, as_ordinary_user};
 use crate::proxy::Proxy;
 
 /// What a coordinator prints when it takes runs.
@@ -34,6 +34,7 @@ pub struct Fleet {
     pub(crate) database: Option<Database>,
     pub(crate) coordinator: Option<Process>,
     pub(crate) coordinator_args: Vec<String>,
+    pub(crate) has_ordinary_workers: bool,
     /// More variables for coordinator and workers.
     pub(crate) env: Vec<(String, String)>,
     pub(crate) workers: BTreeMap<String, Worker>,
@@ -103,7 +104,7 @@ impl Fleet {
         let state = self.coordinator_state().display().to_string();
         let args = ["coordinator", "--listen", &self.address, "--state", &state].map(str::to_owned);
         let args = [&args[..], &self.coordinator_args, &self.common_args(&self.amqp)].concat();
-        self.coordinator = Some(Process::start_with("coordinator", &args, &self.env, None));
+        self.coordinator = Some(Process::start_with("coordinator", &args, &self.env, &[]));
     }
 
     /// Gives the coordinator more arguments from its next start on.
@@ -138,7 +139,10 @@ impl Fleet {
         let own = [&own[..], &["--slots", &slots, "--metrics", &worker.metrics]].concat();
         let own: Vec<String> = own.into_iter().map(str::to_owned).collect();
         let args = [own, args.clone(), self.common_args(amqp.as_ref().unwrap_or(&self.amqp))].concat();
-        let process = Process::start_with(&format!("worker {name}"), &args, &self.env, namespace.as_deref());
+        let entering = namespace.iter().flat_map(|path| ["nsenter".to_owned(), format!("--net={}", path.display())]);
+        let user = self.has_ordinary_workers.then(|| as_ordinary_user(engine, &worker.state)).unwrap_or_default();
+        let launcher: Vec<_> = entering.chain(user).collect();
+        let process = Process::start_with(&format!("worker {name}"), &args, &self.env, &launcher);
         self.member(name).process = Some(process);
     }
 

@@ -1,7 +1,8 @@
 //! One `longshore` process: start it, read its output, signal and kill it.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::{Arc, Mutex};
@@ -27,13 +28,12 @@ pub struct Process {
 impl Process {
     /// Starts `longshore ARGS`. `name` is for messages.
     pub fn start(name: &str, args: &[String]) -> Self {
-        Self::start_with(name, args, &[], None)
+        Self::start_with(name, args, &[], &[])
     }
 
-    /// Like `start`, but with extra environment variables, and optionally in the network namespace at the path
-    /// `namespace`.
-    pub fn start_with(name: &str, args: &[String], env: &[(String, String)], namespace: Option<&Path>) -> Self {
-        let mut child = command(namespace)
+    /// Like `start`, but with extra environment variables, and behind a `launcher` such as `nsenter`, which may be empty.
+    pub fn start_with(name: &str, args: &[String], env: &[(String, String)], launcher: &[String]) -> Self {
+        let mut child = command(launcher)
             .args(args)
             .envs(env.iter().cloned())
             .stdin(Stdio::null())
@@ -132,14 +132,25 @@ impl Drop for Process {
     }
 }
 
-/// A command for `longshore` that ignores the settings of the user who runs the tests. If `namespace` is given, it runs
-/// in that network namespace.
-pub(crate) fn command(namespace: Option<&Path>) -> Command {
-    let mut command = Command::new(binary::longshore());
-    if let Some(namespace) = namespace {
-        // nsenter execs its command, so the process id is longshore's own.
-        command = Command::new("nsenter");
-        command.arg(format!("--net={}", namespace.display())).arg(binary::longshore());
+/// `nobody`
+const ORDINARY_USER: u32 = 65_534;
+
+/// A launcher that runs its command as an ordinary user who may use the Engine at this address, and owns `home`.
+pub fn as_ordinary_user(engine: &str, home: &Path) -> Vec<String> {
+    std::fs::create_dir_all(home).expect("writable");
+    std::os::unix::fs::chown(home, Some(ORDINARY_USER), Some(ORDINARY_USER)).expect("this process is root");
+    let group = std::fs::metadata(engine.trim_start_matches("unix://")).expect("a socket").gid();
+    let ids = format!("setpriv --reuid={ORDINARY_USER} --regid={ORDINARY_USER} --groups={group} env");
+    let directories = ["HOME", "TMPDIR"].map(|name| format!("{name}={}", home.display()));
+    ids.split(' ').map(str::to_owned).chain(directories).collect()
+}
+
+/// A command for `longshore` that ignores the settings of the user who runs the tests. A `launcher` must exec its
+/// command, so that the process id is longshore's own.
+pub fn command(launcher: &[String]) -> Command {
+    let mut command = Command::new(launcher.first().map_or_else(|| binary::longshore().into(), OsString::from));
+    if let [_, arguments @ ..] = launcher {
+        command.args(arguments).arg(binary::longshore());
     }
     // Every flag can also be set by an environment variable. Remove those variables, so that only the test's arguments
     // count. Keep LONGSHORE_SERVICES, which scripts/services.sh uses to find the processes of a killed test.

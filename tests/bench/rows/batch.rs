@@ -1,11 +1,7 @@
 //! A thousand rows of a data file, from one snapshot: `longshore run` as root, and as an ordinary user.
 
-use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::PathBuf;
 use std::time::Instant;
-
-use tempfile::TempDir;
-use tokio::process::Command;
 
 use crate::failure::Result;
 use crate::figure::{Figure, Goal};
@@ -31,15 +27,11 @@ const PATCH: &str = "cd /repo; [ ! -e new.py ]; read line < m1.py; [ \"$line\" =
 const TEST: &str = "cd /repo; python3 -c 'import m1, m3, new; assert m1.value + new.value == 3'";
 const TOUCH: &str = "touch /repo/m1.py";
 
-/// `nobody`, who is given the group of the Engine's socket.
-const USER: u32 = 65_534;
-
 pub(crate) struct Batch {
     testbed: Testbed,
     xargs: Xargs,
-    /// Holds a copy of the program, its files and both state directories, because the ordinary user may not have access
-    /// to the checkout.
-    dir: TempDir,
+    /// Has the pipelines, the data and both state directories.
+    dir: PathBuf,
     /// The rates of Longshore's last run that are baselines too.
     own_baselines: Vec<f64>,
 }
@@ -47,17 +39,7 @@ pub(crate) struct Batch {
 impl Batch {
     /// Runs a pipeline file and returns the data rows per second.
     async fn rows(&self, file: &str, as_user: bool) -> Result<f64> {
-        let program = self.dir.path().join("longshore");
-        let mut command = Command::new(if as_user { PathBuf::from("setpriv") } else { program.clone() });
-        if as_user {
-            let group = std::fs::metadata(self.testbed.engine.trim_start_matches("unix://"))?.gid();
-            command
-                .args([format!("--reuid={USER}"), format!("--regid={USER}"), format!("--groups={group}")])
-                .arg(program);
-        }
-        let home = self.dir.path().join(if as_user { "user" } else { "root" });
-        command.args(["run", file, "--docker", &self.testbed.engine]).current_dir(self.dir.path());
-        command.env("LONGSHORE_STATE", home.join("state")).env("HOME", &home).env("TMPDIR", &home);
+        let mut command = Testbed { as_user, ..self.testbed.clone() }.longshore(&self.dir, &["run", file]);
         let began = Instant::now();
         // The command succeeds only if every data row passes.
         testbed::output_of(&mut command).await?;
@@ -115,10 +97,8 @@ impl Row for Batch {
             .docker_output(&["build", "--quiet", "--network", "none", "--tag", PREPARED, path_str(&context)?])
             .await?;
 
-        // Keep the state on disk, as the other benchmarks do. /tmp may be in memory.
-        let dir = tempfile::Builder::new().prefix("longshore-bench-").tempdir_in("/var/tmp")?;
-        let at = |name: &str| dir.path().join(name);
-        std::fs::copy(longshore_tests::binary::longshore(), at("longshore"))?;
+        let dir = testbed.work_dir("batch-runs")?;
+        let at = |name: &str| dir.join(name);
         let tasks: Vec<String> = (0..ROWS).map(|n| format!("{{\"task_id\": \"task-{n}\"}}\n")).collect();
         std::fs::write(at("tasks.jsonl"), tasks.concat())?;
         let none = &serde_json::json!("none");
@@ -137,12 +117,6 @@ impl Row for Batch {
             ];
             steps.extend(then.map(|run| serde_json::json!({"name": "test", "from": "solve", "run": run})));
             std::fs::write(at(file), serde_json::json!({"name": "batch", "steps": steps}).to_string())?;
-        }
-        for home in ["root", "user"] {
-            std::fs::create_dir(at(home))?;
-        }
-        for path in [dir.path(), &at("user")] {
-            chown(path, Some(USER), Some(USER))?;
         }
         let xargs = Xargs::tune(testbed, PREPARED, &["sh", "-ec", both]).await?;
         Ok(Self { testbed: testbed.clone(), xargs, dir, own_baselines: Vec::new() })
@@ -176,6 +150,6 @@ impl Row for Batch {
     }
 
     async fn finish(self) -> Result<()> {
-        Ok(self.dir.close()?)
+        Ok(())
     }
 }

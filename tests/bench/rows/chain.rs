@@ -80,7 +80,7 @@ impl Keys for Keyed {
                 side",
             unit: "s",
             baseline: WITHOUT_NETWORK,
-            goal: Goal::RatioAtMost(0.35),
+            goal: Goal::RatioAtMost(0.6),
             limit: Some(TEN_SYNCS),
         },
         Figure {

@@ -32,6 +32,7 @@ mod scale;
 mod snapshot;
 mod start;
 mod submits;
+mod switches;
 
 use crate::failure::Result;
 use crate::figure::Figure;
@@ -84,6 +85,8 @@ pub(crate) enum Name {
     SnapshotContainerd,
     MovePackages,
     MovePackagesContainerd,
+    SnapshotGvisor,
+    Switches,
 }
 
 impl Name {
@@ -143,6 +146,8 @@ impl Name {
             Self::SnapshotContainerd => snapshot::Snapshot::<true>::FIGURES,
             Self::MovePackages => moves::Move::<moves::Packages<false>>::FIGURES,
             Self::MovePackagesContainerd => moves::Move::<moves::Packages<true>>::FIGURES,
+            Self::SnapshotGvisor => snapshot::UnderGvisor::FIGURES,
+            Self::Switches => switches::Switches::FIGURES,
         }
     }
 
@@ -190,6 +195,8 @@ impl Name {
             Self::SnapshotContainerd => measure::<snapshot::Snapshot<true>>(testbed, runs).await,
             Self::MovePackages => measure::<moves::Move<moves::Packages<false>>>(testbed, runs).await,
             Self::MovePackagesContainerd => measure::<moves::Move<moves::Packages<true>>>(testbed, runs).await,
+            Self::SnapshotGvisor => measure::<snapshot::UnderGvisor>(testbed, runs).await,
+            Self::Switches => measure::<switches::Switches>(testbed, runs).await,
         }
     }
 }

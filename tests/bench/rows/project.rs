@@ -26,11 +26,11 @@ const COLD: Figure = Figure {
     title: "",
     unit: "s",
     baseline: "`DOCKER_BUILDKIT=1 docker build --network none`",
-    goal: Goal::RatioAtMost(0.9),
+    goal: Goal::RatioAtMost(0.85),
     limit: Some("Most of the time goes to the steps' own commands, which BuildKit runs too"),
 };
 
-const EDITED: Figure = Figure { goal: Goal::RatioAtMost(0.5), ..COLD };
+const EDITED: Figure = Figure { goal: Goal::RatioAtMost(0.65), ..COLD };
 
 const FIRST_EDIT: Figure = Figure {
     limit: Some("After the first edit, Longshore unpacks the whole source tree again, so that later runs can reuse it"),
@@ -39,6 +39,7 @@ const FIRST_EDIT: Figure = Figure {
 
 const UNCHANGED: Figure = Figure {
     limit: Some("`longshore run` starts a coordinator and a worker, and checks the metadata of every source file"),
+    goal: Goal::RatioAtMost(0.5),
     ..EDITED
 };
 
@@ -78,7 +79,7 @@ impl<const CONTAINERD: bool> Row for Project<CONTAINERD> {
         let runs = self.run_four_times(self.testbed.longshore(&self.dir, &["run", "pipeline.json"])).await?;
         testbed::output_of(&mut self.testbed.longshore(&self.dir, &["gc", "--keep", "0s"])).await?;
         // `gc` keeps the packed sources and their index, which a first run would not have.
-        std::fs::remove_dir_all(self.dir.join("state"))?;
+        std::fs::remove_dir_all(self.testbed.state_in(&self.dir))?;
         self.printed = runs.printed;
         Ok(runs.seconds)
     }

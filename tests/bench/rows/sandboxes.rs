@@ -56,13 +56,13 @@ impl Row for Sandboxes {
             "sandbox-start-new",
             "from creating a sandbox to its first output, with a template that is not in use",
             "the Docker SDK's `run`",
-            1.2,
+            0.15,
         ),
         ms(
             "sandbox-fork",
             "forking a sandbox with 10 MB of files into 8, until every fork has printed output",
             "the Docker SDK's `commit`, then 8 parallel `run` calls",
-            0.7,
+            0.1,
         ),
         ms("sandbox-file-in", "uploading 100 MB to a sandbox", "`put_archive`, which `docker cp` uses", 1.5),
         ms("sandbox-file-out", "downloading 100 MB from a sandbox", "`get_archive`, which `docker cp` uses", 1.5),
@@ -86,7 +86,8 @@ impl Row for Sandboxes {
     fn settings(&self) -> String {
         format!(
             "{SETTINGS} A command's time is the median of 50 commands. A startup time is the median of 5 starts that \
-             are 2 s apart. SWE-ReX's container also has a published port, and mounts the host's `/usr` read-only."
+             are 2 s apart. The template that is not in use is new, and has files of its own on an image that \
+             sandboxes have used. SWE-ReX's container also has a published port, and mounts the host's `/usr` read-only."
         )
     }
 

@@ -32,6 +32,8 @@ pub(crate) struct Snapshot<const CONTAINERD: bool> {
     testbed: Testbed,
     fleet: Fleet,
     engine: String,
+    /// The container runtime of both sides.
+    runtime: &'static str,
     /// Longshore's last time for one file.
     one_file_ms: f64,
     breakdown: String,
@@ -46,10 +48,7 @@ impl<const CONTAINERD: bool> Row for Snapshot<CONTAINERD> {
     ];
 
     async fn set_up(testbed: &Testbed) -> Result<Self> {
-        let testbed = packages::testbed(testbed, CONTAINERD).await?;
-        let fleet = testbed.start_fleet(1).await;
-        let engine = testbed.describe_engine().await?;
-        Ok(Self { testbed, fleet, engine, one_file_ms: 0.0, breakdown: String::new() })
+        Self::start(testbed, "runc", &[]).await
     }
 
     async fn ours(&mut self) -> Result<Vec<f64>> {
@@ -90,7 +89,57 @@ impl<const CONTAINERD: bool> Row for Snapshot<CONTAINERD> {
     }
 }
 
+/// The first two figures under gVisor, where every step has a container of its own.
+pub(crate) struct UnderGvisor(Snapshot<false>);
+
+impl Row for UnderGvisor {
+    const FIGURES: &'static [Figure] = &[
+        Figure { name: "snapshot-file-gvisor", title: "a child's wait for a snapshot of one file, gVisor", ..ONE_FILE },
+        Figure {
+            name: "snapshot-packages-gvisor",
+            title: "a child's wait for a snapshot of Python packages, gVisor",
+            goal: Goal::RatioAtMost(0.3),
+            limit: Some("The parent's container must end, and the child's must start"),
+            ..ONE_FILE
+        },
+    ];
+
+    async fn set_up(testbed: &Testbed) -> Result<Self> {
+        Snapshot::start(testbed, "runsc", &["--runtime", "runsc"]).await.map(Self)
+    }
+
+    async fn ours(&mut self) -> Result<Vec<f64>> {
+        self.0.breakdown.clear();
+        let [one_file, packages, _] = new_scripts();
+        Ok(vec![self.0.on_fleet(&one_file).await?, self.0.on_fleet(&packages).await?])
+    }
+
+    async fn baseline(&mut self) -> Result<Vec<f64>> {
+        let [one_file, packages, _] = new_scripts();
+        Ok(vec![self.0.with_docker(&one_file).await?, self.0.with_docker(&packages).await?])
+    }
+
+    fn settings(&self) -> String {
+        format!("{} Both sides run under gVisor.", self.0.settings())
+    }
+
+    fn breakdown(&self) -> String {
+        self.0.breakdown()
+    }
+
+    async fn finish(self) -> Result<()> {
+        self.0.finish().await
+    }
+}
+
 impl<const CONTAINERD: bool> Snapshot<CONTAINERD> {
+    async fn start(testbed: &Testbed, runtime: &'static str, worker_flags: &[&str]) -> Result<Self> {
+        let testbed = packages::testbed(testbed, CONTAINERD).await?;
+        let fleet = testbed.fleet(1).args(worker_flags).start().await;
+        let engine = testbed.describe_engine().await?;
+        Ok(Self { testbed, fleet, engine, runtime, one_file_ms: 0.0, breakdown: String::new() })
+    }
+
     async fn on_fleet(&mut self, script: &str) -> Result<f64> {
         let pipeline = json!({"name": "snapshot", "steps": [
             {"name": "parent", "image": self.testbed.image, "cache": true, "run": script},
@@ -110,12 +159,13 @@ impl<const CONTAINERD: bool> Snapshot<CONTAINERD> {
 
     async fn with_docker(&self, script: &str) -> Result<f64> {
         let docker = async |args: &[&str]| self.testbed.docker_output(args).await;
+        let run =
+            async |args: &[&str]| docker(&[&["run", "--network=none", "--runtime", self.runtime], args].concat()).await;
         let name = format!("parent-{}", Uuid::new_v4());
         testbed::flush_disk().await?;
-        let parent =
-            docker(&["run", "--network=none", "--name", &name, self.testbed.image, "sh", "-ec", script]).await?;
+        let parent = run(&["--name", &name, self.testbed.image, "sh", "-ec", script]).await?;
         docker(&["commit", &name, &name]).await?;
-        let child = docker(&["run", "--network=none", "--rm", &name, WORKLOAD, "stamp"]).await?;
+        let child = run(&["--rm", &name, WORKLOAD, "stamp"]).await?;
 
         docker(&["rm", &name]).await?;
         docker(&["rmi", &name]).await?;

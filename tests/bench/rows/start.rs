@@ -6,7 +6,7 @@ use longshore_engine::prelude::*;
 use longshore_engine::{CommandSpec, ContainerName, ContainerSpec, ExecMode, Provided, WorkerSetup};
 use longshore_protocol::features::Shape;
 use longshore_protocol::job::{Network, Resources};
-use longshore_protocol::{Attempt, ExecutionId, Fence, RunId, WorkerId};
+use longshore_protocol::{Attempt, ExecutionId, Fence, WorkerId};
 use longshore_worker_docker::DockerEngine;
 use uuid::Uuid;
 
@@ -73,27 +73,7 @@ impl Row for Start {
     }];
 
     async fn set_up(testbed: &Testbed) -> Result<Self> {
-        let owner: WorkerId = format!("bench-{}", Uuid::new_v4().simple()).parse()?;
-        let engine = DockerEngine::connect(Some(&testbed.engine)).await?;
-        let dir = testbed.work_dir("start")?;
-        let orphan = Duration::from_mins(10);
-        engine.begin(WorkerSetup::new(owner.clone(), dir, orphan)).await?;
-        if let ExecMode::Direct { because } = engine.exec_mode().await? {
-            return Err(Failure::new(format!("no supervisor can be used here: {because}")));
-        }
-        let image = engine.ensure_image(IMAGE).await?;
-        let execution = ExecutionId::of_step(RunId::new(), &"start".into());
-        let spec = ContainerSpec {
-            name: ContainerName::of(&Fence { execution, attempt: Attempt::FIRST, owner }),
-            image: image.id.0,
-            command: Self::command(),
-            resources: Resources::default(),
-            network: Network::None,
-            shape: Shape::default(),
-            hosts: Vec::new(),
-            wants_root: false,
-            tenant: "default".to_owned(),
-        };
+        let (engine, spec) = begin(testbed, "start").await?;
         engine.create(&spec).await?;
         let naive = Naive::connect(testbed)?;
         let other = naive.start(IMAGE, &["sleep", "100000"]).await?;
@@ -131,6 +111,33 @@ impl Row for Start {
         self.engine.end().await;
         Ok(())
     }
+}
+
+/// Connects to the Engine as a new worker, and describes a container for it.
+pub(super) async fn begin(testbed: &Testbed, name: &str) -> Result<(DockerEngine, ContainerSpec)> {
+    let owner: WorkerId = format!("bench-{}", Uuid::new_v4().simple()).parse()?;
+    let engine = DockerEngine::connect(Some(&testbed.engine)).await?;
+    let orphan = Duration::from_mins(10);
+    engine.begin(WorkerSetup::new(owner.clone(), testbed.work_dir(name)?, orphan)).await?;
+    if let ExecMode::Direct { because } = engine.exec_mode().await? {
+        return Err(Failure::new(format!("no supervisor can be used here: {because}")));
+    }
+    let spec = ContainerSpec {
+        name: new_name(owner),
+        image: engine.ensure_image(IMAGE).await?.id.0,
+        command: Start::command(),
+        resources: Resources::default(),
+        network: Network::None,
+        shape: Shape::default(),
+        hosts: Vec::new(),
+        wants_root: false,
+        tenant: "default".to_owned(),
+    };
+    Ok((engine, spec))
+}
+
+pub(super) fn new_name(owner: WorkerId) -> ContainerName {
+    ContainerName::of(&Fence { execution: ExecutionId(Uuid::new_v4()), attempt: Attempt::FIRST, owner })
 }
 
 fn now_ns() -> Result<u64> {

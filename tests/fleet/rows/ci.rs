@@ -155,7 +155,7 @@ impl<'a> Ci<'a> {
             ],
         };
         let env: Vec<_> = env.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
-        Process::start_with(args[0], &args.iter().map(|arg| (*arg).to_owned()).collect::<Vec<_>>(), &env, None)
+        Process::start_with(args[0], &args.iter().map(|arg| (*arg).to_owned()).collect::<Vec<_>>(), &env, &[])
     }
 }
 
