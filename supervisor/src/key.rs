@@ -1,10 +1,10 @@
 //! Under an alternative container runtime such as gVisor, the supervisor authenticates to the worker with a key. It
-//! also writes probe files, with which the worker checks that the Docker Engine sees the container's writes.
+//! also creates probes, with which the worker checks that the Docker Engine sees the container's writes.
 
 use std::path::Path;
 use std::{fs, io};
 
-use longshore_supervisor::wire::{KEY_FILE, PROBE_FILES};
+use longshore_supervisor::wire::{KEY_FILE, PROBES};
 
 /// The supervisor's key. It is empty if the worker identifies the supervisor by its process id instead.
 pub(crate) struct Key {
@@ -13,7 +13,7 @@ pub(crate) struct Key {
 }
 
 impl Key {
-    /// Reads the authentication key. If there is a key, also creates the probe files with which the worker checks that
+    /// Reads the authentication key. If there is a key, also creates the probes with which the worker checks that
     /// the Docker Engine sees the container's writes. Call this before connecting: the worker deletes the key file
     /// after the first connection, so that no command can read it.
     pub(crate) fn read(socket: &Path) -> io::Result<Self> {
@@ -23,9 +23,9 @@ impl Key {
         };
         let has_probes = !bytes.is_empty();
         crate::files::MAY_FOLLOW_LINKS.store(has_probes, std::sync::atomic::Ordering::Relaxed);
-        for probe in PROBE_FILES.iter().filter(|_| has_probes) {
-            // Errors are ignored, because the worker notices a missing probe file.
-            drop(fs::write(probe, ""));
+        for probe in PROBES.iter().filter(|_| has_probes) {
+            // Errors are ignored, because the worker notices a missing probe.
+            drop(fs::create_dir(probe));
         }
         Ok(Self { bytes, has_probes })
     }
@@ -37,8 +37,8 @@ impl Key {
 
     pub(crate) fn remove_probes(&mut self) {
         if std::mem::take(&mut self.has_probes) {
-            for probe in PROBE_FILES {
-                drop(fs::remove_file(probe));
+            for probe in PROBES {
+                drop(fs::remove_dir(probe));
             }
         }
     }

@@ -43,6 +43,13 @@ def test_limits_hold(longshore, script, outcome, limit):
     assert ended.outcome() == outcome and f"it hit its limit `{limit}`" in ended.text
 
 
+def test_a_step_that_leaves_its_root_writes_nowhere_else(longshore, tools):
+    """gVisor loses no write | a file that a step writes after breaking out of a `chroot` is refused"""
+    script = "import os; os.chroot('/tmp'); [os.chdir('..') for _ in range(9)]; open('out', 'w').close()"
+    ended = longshore.run({"image": tools, "command": ["python", "-c", script], "workdir": "/"}, flags=RUNSC)
+    assert ended.outcome() == "failed" and "Read-only file system" in ended.text
+
+
 def test_a_step_may_have_any_user(longshore):
     """Steps work under gVisor | as a user who is not root, and who opens its output by name"""
     ended = longshore.run({"run": "echo is $(id -u) | tee /dev/stderr", "user": "1234"}, flags=RUNSC)

@@ -7,7 +7,8 @@ use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{Mode, mkdirat};
-use rustix::mount::{MoveMountFlags, move_mount};
+use rustix::mount::{MountFlags, MoveMountFlags, mount_remount, move_mount};
+use rustix::process::fchdir;
 
 use super::Overlay;
 use super::mount_points::Mount;
@@ -51,5 +52,8 @@ pub fn root_path(container: &str) -> PathBuf {
 pub(super) fn attach(root: OwnedFd, served: &OwnedFd, path: &Path) -> io::Result<()> {
     let name = path.file_name().unwrap_or_default();
     mkdirat(served, name, Mode::RWXU)?;
-    Ok(move_mount(root, "", served, name, MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH)?)
+    move_mount(root, "", served, name, MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH)?;
+    // A step can leave its `chroot`. No snapshot would have what it wrote there, and no limit would count it.
+    fchdir(served)?;
+    Ok(mount_remount(".", MountFlags::BIND | MountFlags::RDONLY, "")?)
 }

@@ -18,10 +18,10 @@ pub const KEY_FILE: &str = "key";
 /// The size of [`KEY_FILE`].
 pub const KEY_BYTES: usize = 32;
 
-/// Test files that the supervisor creates under a runtime such as gVisor. The worker looks for them through the Docker
-/// Engine, to check that the runtime does not hide the container's writes from the Engine. The files are removed before
-/// anything is unpacked or started.
-pub const PROBE_FILES: [&str; 2] = ["/.longshore-probe", "/tmp/.longshore-probe"];
+/// Directories that the supervisor creates under a runtime such as gVisor. The worker looks for them through the Docker
+/// Engine, to check that the runtime does not hide the container's writes from the Engine. They are removed before
+/// anything is unpacked or started. gVisor would keep a file open, and so keep its mount from becoming read-only.
+pub const PROBES: [&str; 2] = ["/.longshore-probe", "/tmp/.longshore-probe"];
 
 /// The restrictions that the supervisor enforces on a command. See
 /// [`StartCommand::guards`](super::StartCommand::guards).

@@ -40,7 +40,7 @@ pub use codec::{
     Decoded, Decoder, FRAME_BYTES_MAX, Message, OUTPUT_BYTES_MAX, WireError, encode, encode_inject_data, encode_output,
 };
 pub use contents::{Contents, EXIT_PLACEHOLDER, MARKER, SparseFile};
-pub use guards::{Guards, Hit, KEY_BYTES, KEY_FILE, PROBE_FILES, PROXY_PORT, PROXY_SOCKET};
+pub use guards::{Guards, Hit, KEY_BYTES, KEY_FILE, PROBES, PROXY_PORT, PROXY_SOCKET};
 pub use open::{OPEN_SOCKET, Open, Opened, ToOpen};
 pub use provided::{
     CHECKSUM_PATH, CacheMount, HOST_CA_FILE, MOUNTED_AT, NO_TESTS, OPERATOR_CA_FILE, PRIVATE_DIR, ROW_PATH,

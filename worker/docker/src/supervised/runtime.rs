@@ -7,7 +7,7 @@ use bollard::query_parameters::DownloadFromContainerOptionsBuilder;
 use futures_util::TryStreamExt as _;
 use longshore_engine::EngineError;
 use longshore_protocol::job::Resources;
-use longshore_supervisor::wire::{PROBE_FILES, ROOTS_AT};
+use longshore_supervisor::wire::{PROBES, ROOTS_AT};
 
 use super::errors::broken;
 use crate::api::{Api, QUESTION};
@@ -20,8 +20,8 @@ const IN_TMP: &str = "/tmp/.longshore";
 /// The part of a container's process limit that is reserved for gVisor's own threads.
 const OWN_PIDS: u32 = 1024;
 
-/// Configures a container to use `runtime`. `empty` is an empty directory. Returns the paths of the probe files, which
-/// the supervisor writes and the Engine must be able to see.
+/// Configures a container to use `runtime`. `empty` is an empty directory. Returns the paths of the probes, which
+/// the supervisor creates and the Engine must be able to see.
 pub(super) fn apply(host: &mut HostConfig, runtime: &str, empty: &Path, volumes: &[String]) -> &'static [&'static str] {
     host.runtime = Some(runtime.to_owned());
     // Give the container the OOM score of steps. Under this runtime the OOM score applies to the whole sandbox, not
@@ -31,10 +31,10 @@ pub(super) fn apply(host: &mut HostConfig, runtime: &str, empty: &Path, volumes:
     let mut covered =
         mounts.iter().flat_map(|mount| &mount.target).chain(host.tmpfs.iter().flat_map(|it| it.keys())).chain(volumes);
     if covered.any(|path| Path::new(path) == Path::new("/tmp")) {
-        return &PROBE_FILES[..1];
+        return &PROBES[..1];
     }
     mounts.push(read_only_bind(empty, IN_TMP));
-    &PROBE_FILES
+    &PROBES
 }
 
 /// Lets a container's supervisor enter a root. It gives up these capabilities then, and they mean nothing to the host.
