@@ -6,7 +6,10 @@ use std::io::{self, BufRead as _, BufReader, BufWriter, Read, Write};
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use rustix::io::Errno;
+use rustix::net::{RecvFlags, recv};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -21,6 +24,9 @@ use super::survey::{Listing, Survey};
 
 /// The size of the chunks in which a layer is sent. Larger ones would not fit into a socket's buffer.
 const CHUNK_BYTES: usize = 128 * 1024;
+
+/// How many connections wait for another call. Calls are short, so few overlap.
+const IDLE_MAX: usize = 8;
 
 /// The kind of archive that holds a layer's files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -79,14 +85,35 @@ enum HolderCall {
 
 /// Access to the store, for one call. All methods block.
 #[derive(Debug)]
-pub struct LayerStore(pub(super) Connection);
+pub struct LayerStore(pub(super) Connection, pub(super) IdleConnections);
+
+/// The connections to one store whose call is over. A step makes about ten calls, and a new connection costs a thread.
+#[derive(Clone, Debug, Default)]
+pub struct IdleConnections(Arc<Mutex<Vec<Connection>>>);
+
+impl IdleConnections {
+    /// Takes a connection whose other side is still there.
+    pub fn take(&self) -> Option<LayerStore> {
+        let is_open = |it: &Connection| recv(it.0.get_ref(), &mut [0], RecvFlags::DONTWAIT) == Err(Errno::AGAIN);
+        std::iter::from_fn(|| self.lock().pop()).find(is_open).map(|connection| LayerStore(connection, self.clone()))
+    }
+
+    /// Makes a new connection end up here after its call.
+    pub fn adopt(&self, store: LayerStore) -> LayerStore {
+        LayerStore(store.0, self.clone())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Vec<Connection>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
 
 impl LayerStore {
     /// Uses the store in this directory, with this process's own [rights](super::check_rights).
     pub fn own(directory: PathBuf) -> io::Result<Self> {
         let (near, far) = UnixStream::pair()?;
         std::thread::Builder::new().spawn(move || serve(&Store(directory), Connection(BufReader::new(far))))?;
-        Ok(Self(Connection(BufReader::new(near))))
+        Ok(Self(Connection(BufReader::new(near)), IdleConnections::default()))
     }
 
     /// Finds a snapshot, unless it has lost a layer.
@@ -217,7 +244,12 @@ impl LayerStore {
 
     fn call<T: DeserializeOwned>(mut self, call: &Call) -> io::Result<T> {
         self.0.send(call)?;
-        self.0.answer()
+        let answer = self.0.answer()?;
+        let mut idle = self.1.lock();
+        if idle.len() < IDLE_MAX {
+            idle.push(self.0);
+        }
+        Ok(answer)
     }
 }
 
@@ -227,10 +259,21 @@ pub struct Held {
     _open: LayerStore,
 }
 
-/// Answers one call.
+/// Answers the calls of one connection.
 pub(super) fn serve(store: &Store, mut worker: Connection) -> io::Result<()> {
-    let worker = &mut worker;
-    match worker.receive()? {
+    loop {
+        let call = worker.receive()?;
+        // What is left of a damaged dump must not be taken for a call.
+        let is_last = matches!(call, Call::OfHolder(_, HolderCall::Restore));
+        answer(store, call, &mut worker)?;
+        if is_last {
+            return Ok(());
+        }
+    }
+}
+
+fn answer(store: &Store, call: Call, worker: &mut Connection) -> io::Result<()> {
+    match call {
         Call::Find(snapshot) => worker.reply(store.find(&snapshot)),
         Call::FindLayer(layer) => worker.reply(store.find_layer(&layer)),
         Call::Touch(snapshot) => worker.reply(store.touch(&snapshot)),

@@ -14,7 +14,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::connection::Connection;
 use super::store::Store;
-use super::{LayerStore, Root, STORE_AT, calls, root};
+use super::{IdleConnections, LayerStore, Root, STORE_AT, calls, root};
 
 /// The first byte of a connection says what the worker uses it for.
 const FOR_ROOT: u8 = 0;
@@ -58,7 +58,7 @@ pub fn claim_store(mut stream: UnixStream) -> io::Result<LayerStore> {
     stream.write_all(&[FOR_STORE])?;
     stream.set_read_timeout(Some(ANSWER))?;
     stream.set_write_timeout(Some(ANSWER))?;
-    Ok(LayerStore(Connection(BufReader::new(stream))))
+    Ok(LayerStore(Connection(BufReader::new(stream)), IdleConnections::default()))
 }
 
 /// Like [`claim_root`], but for [one change](crate::network::Sockets::apply_by) to a network namespace.

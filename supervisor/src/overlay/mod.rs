@@ -33,7 +33,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Mode, OFlags, openat};
 use rustix::thread::CapabilitySet;
 
-pub use self::calls::{Held, LayerFormat, LayerStore};
+pub use self::calls::{Held, IdleConnections, LayerFormat, LayerStore};
 pub use self::mount::Overlay;
 pub use self::mount_points::MountPoints;
 pub use self::root::{Root, RootOrder};

@@ -56,6 +56,8 @@ pub struct RootOrder {
     pub layer: Option<String>,
     /// Whether its steps can rename a directory of a lower layer, which plain Docker refuses.
     pub renames: bool,
+    /// Whether it will probably be reset, so that it pays to prepare its next root.
+    pub is_reused: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -126,7 +128,7 @@ pub(super) fn serve(mut worker: Connection) -> io::Result<()> {
         }
         // After an error here, the next request prepares its own root, and a listing collects the layers.
         let _ = container.holder.delete("old");
-        if !matches!(request, Request::Leave) {
+        if order.is_reused && !matches!(request, Request::Leave) {
             container.next = container.mount_next().ok();
         }
         let _ = released.iter().try_for_each(|stack| container.holder.store.collect(stack.as_ref()));

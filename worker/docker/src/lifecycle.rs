@@ -129,6 +129,7 @@ async fn give_root(
         layer: stack.map(|stack| stack.top().to_owned()),
         // A row must behave as on a host that gives no roots.
         renames: spec.wants_root && spec.command.provided.row.is_none(),
+        is_reused: !spec.command.provided.sandbox,
         mount_points: mount_points(spec),
         user: containers::unprivileged_user(spec, image.config.as_ref()).map(str::to_owned),
     };

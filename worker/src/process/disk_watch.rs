@@ -92,7 +92,8 @@ async fn touch<E: Engine>(context: &Context<E>) {
     loop {
         let used = context.host_disk.untouched().await;
         context.shutdown.stopping.run_until_cancelled(sleep(TOUCH_AFTER)).await;
-        for snapshot in used {
+        // The snapshots of rows are gone by now, and looking for each would take two calls to the Engine.
+        for snapshot in used.into_iter().filter(|snapshot| context.host_disk.has_used(snapshot)) {
             if let Err(error) = context.engine.touch_snapshot(&snapshot).await {
                 tracing::debug!(%snapshot, %error, "cannot record the use of a snapshot");
             }

@@ -104,6 +104,15 @@ impl HostDisk {
         }
     }
 
+    /// Forgets the use of a snapshot that was removed.
+    pub(crate) fn forget_use(&self, snapshot: &SnapshotId) {
+        self.state.lock().used.remove(snapshot);
+    }
+
+    pub(crate) fn has_used(&self, snapshot: &SnapshotId) -> bool {
+        self.state.lock().used.contains_key(snapshot)
+    }
+
     /// Waits until snapshots have been used, and returns those whose last-use time should be updated on the Engine.
     pub(crate) async fn untouched(&self) -> BTreeSet<SnapshotId> {
         self.touches.notified().await;

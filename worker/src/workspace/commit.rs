@@ -87,6 +87,9 @@ pub(crate) async fn remove_snapshot<E: Engine>(context: &Context<E>, id: &Snapsh
     context.pool.discard_spares(|fork| fork.snapshot == *id).await;
     match context.retrying("remove_snapshot", || context.engine.remove_snapshot(id)).await {
         Ok(()) => context.snapshots.remove(id),
-        Err(error) => tracing::warn!(snapshot = %id, %error, "cannot remove a snapshot"),
+        Err(error) => return tracing::warn!(snapshot = %id, %error, "cannot remove a snapshot"),
     }
+    context.host_disk.forget_use(id);
+    // A spare for a sandbox may have been started on it meanwhile.
+    context.pool.discard_spares(|fork| fork.snapshot == *id).await;
 }

@@ -10,7 +10,7 @@ use std::sync::{Arc, OnceLock};
 
 use longshore_engine::EngineError;
 use longshore_protocol::process::blocking;
-use longshore_supervisor::overlay::{LayerStore, check_rights, helper};
+use longshore_supervisor::overlay::{IdleConnections, LayerStore, check_rights, helper};
 use parking_lot::Mutex;
 use rustix::fs::{Access as Right, access};
 
@@ -27,7 +27,7 @@ pub(super) struct Mounter {
     pub(super) files: OnceLock<Arc<Files>>,
     /// Whether it outlives the worker's end, until [`Supervisors::close_store`].
     is_kept: AtomicBool,
-    access: Mutex<Access>,
+    access: Mutex<(Access, IdleConnections)>,
 }
 
 #[derive(Clone, Default)]
@@ -72,7 +72,7 @@ impl Supervisors {
 
     /// Whether this process has found a store, so that asking it makes no call to the Engine.
     pub(crate) fn knows_store(&self) -> bool {
-        matches!(*self.mounter.access.lock(), Access::Own(_)) || self.mounter.helper.is_running()
+        matches!(self.mounter.access.lock().0, Access::Own(_)) || self.mounter.helper.is_running()
     }
 
     /// Makes one call to the store, which must exist.
@@ -111,13 +111,20 @@ impl Supervisors {
 
     async fn store(&self) -> Result<Option<LayerStore>, EngineError> {
         let known = self.mounter.access.lock().clone();
-        let access = match known {
-            Access::Own(directory) if directory.exists() => Access::Own(directory),
+        let (access, idle) = match &known.0 {
+            Access::Own(directory) if directory.exists() => known,
             // The mounter's container keeps the volume from being removed.
-            Access::ByMounter if self.mounter.helper.is_running() => Access::ByMounter,
-            _ => self.find_access().await?,
+            Access::ByMounter if self.mounter.helper.is_running() => known,
+            _ => (self.find_access().await?, IdleConnections::default()),
         };
-        *self.mounter.access.lock() = access.clone();
+        *self.mounter.access.lock() = (access.clone(), idle.clone());
+        match idle.take() {
+            None => Ok(self.connect_store(access).await?.map(|store| idle.adopt(store))),
+            taken => Ok(taken),
+        }
+    }
+
+    async fn connect_store(&self, access: Access) -> Result<Option<LayerStore>, EngineError> {
         match access {
             Access::Own(directory) => LayerStore::own(directory).map(Some).map_err(|error| failed(&error)),
             Access::ByMounter if self.mounter.files.get().is_some() => {

@@ -67,8 +67,15 @@ impl Supervisors {
             self.plan_root(&name, &mut body).await.map_err(text)?;
             Box::pin(self.create(&name, body, None, Resources::default())).await.map_err(text)?;
             let base = Base { id: String::new(), layers: 1 };
-            let first =
-                FirstRoot { base, base_name: None, layer: None, renames: true, mount_points: Vec::new(), user: None };
+            let first = FirstRoot {
+                base,
+                base_name: None,
+                layer: None,
+                renames: true,
+                is_reused: false,
+                mount_points: Vec::new(),
+                user: None,
+            };
             Box::pin(self.give_root(&name, first)).await.map_err(text)?;
             match self.reset_connected(&name).await.map_err(text)? {
                 Reset::Unfit { because, .. } if self.runtime().is_none() => Err(because),

@@ -85,6 +85,7 @@ pub(crate) struct FirstRoot {
     pub(crate) base_name: Option<String>,
     pub(crate) layer: Option<String>,
     pub(crate) renames: bool,
+    pub(crate) is_reused: bool,
     pub(crate) mount_points: Vec<PathBuf>,
     pub(crate) user: Option<String>,
 }
@@ -137,7 +138,7 @@ impl Supervisors {
 
     /// Gives a new container its first root. After an error, the container must be removed.
     pub(crate) async fn give_root(&self, container: &str, first: FirstRoot) -> Result<(), EngineError> {
-        let FirstRoot { base, base_name, layer, renames, mount_points, user } = first;
+        let FirstRoot { base, base_name, layer, renames, is_reused, mount_points, user } = first;
         let supervised = self.connected(container)?;
         let holder = supervised.id.clone();
         let own = self.begun()?.files.dir(container);
@@ -161,6 +162,7 @@ impl Supervisors {
                 ground: Ground { base, boot: BOOT_ID.clone() },
                 layer,
                 renames,
+                is_reused,
             })
         };
         let order = blocking(describe).await.map_err(|error| failed(&error))?;
@@ -244,7 +246,7 @@ impl Supervisors {
     pub(super) async fn lost_stack(&self, container: &str) -> Option<String> {
         let holder = self.rooted(container)?.holder;
         let lost = self.in_any_store(|store| store.lost_layer(holder)).await.ok()?;
-        lost.map_or(Some("all".to_owned()), |layer| layer).map(|layer| format!("{layer} in the volume {STORE_VOLUME}"))
+        lost.unwrap_or_else(|| Some("all".to_owned())).map(|layer| format!("{layer} in the volume {STORE_VOLUME}"))
     }
 
     pub(crate) fn rooted(&self, container: &str) -> Option<Rooted> {
