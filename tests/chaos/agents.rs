@@ -56,8 +56,7 @@ struct Http {
 }
 
 impl Agents {
-    /// Starts two sandboxes, and waits until each has run a command. Their settings differ, so the coordinator starts
-    /// no further sandboxes in advance.
+    /// Starts a sandbox with internet access and one without, and waits until each has run a command.
     pub(crate) async fn start(fleet: &Fleet) -> Self {
         let client = longshore_protocol::http::plain().no_proxy().build().expect("no TLS to set up");
         let api = Http { client, url: fleet.url("") };

@@ -3,6 +3,7 @@
 //! containers of failed steps until it exits.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use longshore_core::view::{AttemptView, RunView, StepPhase, StepView};
@@ -107,8 +108,8 @@ impl Fleet {
     }
 
     /// The containers that a worker should not have once all runs have settled. It may keep only the containers that
-    /// hold its network namespaces, and the stopped containers of failed steps (P31). Workers remove containers in the
-    /// background, so this waits for the removals.
+    /// hold its network namespaces, the stopped containers of failed steps (P31), and the spares that it reports.
+    /// Workers remove containers in the background, so this waits for the removals.
     pub async fn containers_left(&self, name: &str, worker: &WorkerId) -> Vec<String> {
         let engine = self.engine_of(name);
         let prefix = format!("longshore.{worker}.");
@@ -119,8 +120,18 @@ impl Fleet {
             left.retain(|name| !belongs_to_worker(name) && (running.contains(name) || !failed.contains(name)));
             left
         };
+        let is_clean = || async {
+            let count = left().len();
+            count == 0 || count == self.spares_of(worker).await
+        };
         // Do not look again after a success: a worker may have just created a short-lived helper container.
-        if poll(Duration::from_millis(100), || async { left().is_empty() }).await { Vec::new() } else { left() }
+        if poll(Duration::from_millis(100), is_clean).await { Vec::new() } else { left() }
+    }
+
+    /// How many containers a worker has started in advance for sandboxes, by its last heartbeat.
+    async fn spares_of(&self, worker: &WorkerId) -> usize {
+        let view = self.worker_views().await.into_iter().find(|view| view.worker == *worker);
+        view.and_then(|view| view.spares).map_or(0, NonZeroUsize::get)
     }
 
     async fn containers_of_failed_steps(&self, prefix: &str) -> BTreeSet<String> {

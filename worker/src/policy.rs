@@ -29,7 +29,8 @@
 //!   or if a second child is waiting for it. It is committed first, unless nobody needs its files. The files are lost
 //!   if that commit fails, or if a stopping worker runs out of time.
 //! - A spare container is removed if it cannot be reset, if it cannot take a sibling's limits, or when its snapshot is
-//!   removed. One that waits for a sandbox is also removed when the disk fills up, or when an image has lost a layer.
+//!   removed. One that waits for a sandbox is also removed when the disk fills up, when the worker is drained, or when
+//!   an image has lost a layer.
 //! - A retired container is removed if it cannot be stopped, or when an image has lost a layer.
 //!
 //! At startup, a worker adopts the containers that its records name, and removes its other containers. A debug

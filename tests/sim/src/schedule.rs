@@ -26,6 +26,9 @@ const SETTLED_WITHIN: Duration = Duration::from_mins(15);
 /// After all runs are settled, everything is cleaned up within this time: some heartbeats and their answers.
 const CLEAN_WITHIN: Duration = Duration::from_mins(3);
 
+/// Workers keep spare containers for later sandboxes this long.
+const SPARES_LIVE: Duration = Duration::from_mins(11);
+
 /// How often the running commands are checked. The commands that this check is about run for several seconds.
 const CHECK_EVERY: Duration = Duration::from_millis(400);
 
@@ -133,7 +136,8 @@ async fn check_recovery(plan: &Plan, fleet: &Fleet, users: Vec<JoinHandle<()>>) 
         world.violated(format!("not all runs are settled {} s after the faults ended", SETTLED_WITHIN.as_secs()));
     }
     let mut remains = Vec::new();
-    let clean = until(CLEAN_WITHIN, async || {
+    let spares_live = if plan.agents.is_empty() { Duration::ZERO } else { SPARES_LIVE };
+    let clean = until(CLEAN_WITHIN + spares_live, async || {
         remains = find_remains(plan, fleet).await;
         remains.is_empty()
     });

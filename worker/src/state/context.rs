@@ -231,7 +231,8 @@ impl<E: Engine> Context<E> {
 
     /// The current limits on how many idle containers of a kind are kept, and for how long.
     pub(crate) fn limit(&self, kind: Kind) -> Limit {
-        policy::limit(kind, &self.config, *self.host_disk.pressure.borrow(), self.shutdown.stopping.is_cancelled())
+        let is_stopping = self.shutdown.stopping.is_cancelled() || kind == Kind::Unused && *self.draining.borrow();
+        policy::limit(kind, &self.config, *self.host_disk.pressure.borrow(), is_stopping)
     }
 
     /// Whether this worker runs commands under a supervisor, which a child step needs in order to reuse its parent's

@@ -27,6 +27,7 @@ pub(crate) async fn evict_surplus<E: Engine>(context: &Context<E>, kind: Kind) {
 /// Evicts containers that have waited for too long, or that nobody needs, until the worker has stopped.
 pub(crate) async fn evict_expired<E: Engine>(context: Arc<Context<E>>) {
     let mut pressure = context.host_disk.pressure.subscribe();
+    let mut draining = context.draining.subscribe();
     let mut image_lost = context.host_disk.image_lost.subscribe();
     loop {
         // Subscribe and read the stop flag before checking the pool, so that no change after the check is missed.
@@ -46,6 +47,7 @@ pub(crate) async fn evict_expired<E: Engine>(context: Arc<Context<E>>) {
             // The Engine cannot store a new copy of a lost layer while a container still uses that layer.
             _ = image_lost.changed() => drop(context.pool.give_up(|it| matches!(it.kind(), Kind::Retired | Kind::Unused))),
             _ = pressure.changed() => {}
+            _ = draining.changed() => {}
             () = changed => {}
             Some(()) = next => {}
         }

@@ -16,7 +16,7 @@ use crate::chain::Chain;
 use crate::disk::records::ParkedContainer;
 use crate::policy::{self, Kind};
 use crate::state::context::Context;
-use crate::state::fork::Fork;
+use crate::state::fork::{Fork, Scope};
 use crate::state::handle::AttemptHandle;
 use crate::state::pool::{Next, Spare, Waiting};
 
@@ -58,6 +58,11 @@ impl Workspace {
     ) -> io::Result<Option<Spare>> {
         match fit(context, job, &spare, fork).await {
             Ok(true) => {}
+            // An unused spare has the right image, so it lacks a root. It would keep its stock from being refilled.
+            Ok(false) if spare.fork.kin.scope != Scope::Run(job.run) => {
+                container::remove(context, &spare.container).await;
+                return Ok(None);
+            }
             Ok(false) => {
                 drop(context.pool.add(Waiting::Spare(Box::new(spare))));
                 return Ok(None);

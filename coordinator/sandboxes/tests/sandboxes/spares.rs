@@ -105,6 +105,16 @@ async fn a_spare_that_has_died_costs_no_attempt() {
 }
 
 #[tokio::test]
+async fn a_drained_worker_gives_up_its_spares() {
+    let fleet = with_spares(1).await;
+    let first = plain(&fleet).await;
+    let waiting = spares(&fleet, &[&first], 1).await;
+    fleet.post(&format!("/v1/workers/{}/drain", waiting[0].owner()), &json!({})).await.ok();
+    spares(&fleet, &[&first], 0).await;
+    fleet.check_and_stop().await;
+}
+
+#[tokio::test]
 async fn a_sandbox_in_a_spare_survives_a_restart_of_its_worker() {
     let mut fleet = with_spares(1).await;
     let first = plain(&fleet).await;
