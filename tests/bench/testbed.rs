@@ -144,7 +144,7 @@ impl Testbed {
     /// `longshore ARGS` on the Engine, without a fleet. The command runs in `dir` and keeps its state there.
     pub(crate) fn longshore(&self, dir: &Path, args: &[&str]) -> Command {
         let state = self.state_in(dir);
-        let launcher = self.as_user.then(|| process::as_ordinary_user(&self.engine, &state)).unwrap_or_default();
+        let launcher = if self.as_user { process::as_ordinary_user(&self.engine, &state) } else { Vec::new() };
         let mut command = process::command(&launcher);
         command.args(args).args(["--docker", &self.engine]).current_dir(dir).env("LONGSHORE_STATE", state);
         command.stdin(Stdio::null());

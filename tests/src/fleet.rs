@@ -140,7 +140,7 @@ impl Fleet {
         let own: Vec<String> = own.into_iter().map(str::to_owned).collect();
         let args = [own, args.clone(), self.common_args(amqp.as_ref().unwrap_or(&self.amqp))].concat();
         let entering = namespace.iter().flat_map(|path| ["nsenter".to_owned(), format!("--net={}", path.display())]);
-        let user = self.has_ordinary_workers.then(|| as_ordinary_user(engine, &worker.state)).unwrap_or_default();
+        let user = if self.has_ordinary_workers { as_ordinary_user(engine, &worker.state) } else { Vec::new() };
         let launcher: Vec<_> = entering.chain(user).collect();
         let process = Process::start_with(&format!("worker {name}"), &args, &self.env, &launcher);
         self.member(name).process = Some(process);

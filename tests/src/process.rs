@@ -139,6 +139,9 @@ const ORDINARY_USER: u32 = 65_534;
 pub fn as_ordinary_user(engine: &str, home: &Path) -> Vec<String> {
     std::fs::create_dir_all(home).expect("writable");
     std::os::unix::fs::chown(home, Some(ORDINARY_USER), Some(ORDINARY_USER)).expect("this process is root");
+    let is_open = |path: &Path| path.metadata().is_ok_and(|about| about.mode() & 0o001 != 0);
+    let closed = home.ancestors().skip(1).chain(binary::longshore().ancestors()).find(|path| !is_open(path));
+    assert!(closed.is_none(), "an ordinary user cannot enter {closed:?}: set CARGO_TARGET_DIR to a public directory");
     let group = std::fs::metadata(engine.trim_start_matches("unix://")).expect("a socket").gid();
     let ids = format!("setpriv --reuid={ORDINARY_USER} --regid={ORDINARY_USER} --groups={group} env");
     let directories = ["HOME", "TMPDIR"].map(|name| format!("{name}={}", home.display()));

@@ -59,8 +59,8 @@ const fn with_python(name: &'static str, title: &'static str) -> Figure {
 }
 
 const fn in_two_steps(name: &'static str, title: &'static str) -> Figure {
-    let limit =
-        "Each row has a second step to plan and record, and a snapshot that is flushed to disk and later deleted";
+    let limit = "A second step costs its own messages, journal entries, process and root, which alone allow a ratio of about \
+        0.7 beside a command of 20 ms. The row's snapshot adds a copy, a flush of the disk and two more roots";
     Figure { baseline: "the same rows in one step", limit: Some(limit), ..figure(name, title, 0.75) }
 }
 

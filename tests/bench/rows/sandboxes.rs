@@ -58,12 +58,18 @@ impl Row for Sandboxes {
             "the Docker SDK's `run`",
             0.15,
         ),
-        ms(
-            "sandbox-fork",
-            "forking a sandbox with 10 MB of files into 8, until every fork has printed output",
-            "the Docker SDK's `commit`, then 8 parallel `run` calls",
-            0.1,
-        ),
+        Figure {
+            limit: Some(
+                "The sandbox's files are copied and flushed to disk, which takes a third of the time. Then each fork is a run that RabbitMQ and the journal record, and \
+                 the eight share two cores",
+            ),
+            ..ms(
+                "sandbox-fork",
+                "forking a sandbox with 10 MB of files into 8, until every fork has printed output",
+                "the Docker SDK's `commit`, then 8 parallel `run` calls",
+                0.1,
+            )
+        },
         ms("sandbox-file-in", "uploading 100 MB to a sandbox", "`put_archive`, which `docker cp` uses", 1.5),
         ms("sandbox-file-out", "downloading 100 MB from a sandbox", "`get_archive`, which `docker cp` uses", 1.5),
     ];

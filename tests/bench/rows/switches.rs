@@ -44,8 +44,7 @@ impl Row for Switches {
 
     async fn set_up(testbed: &Testbed) -> Result<Self> {
         let (engine, mut spec) = begin(testbed, "switches").await?;
-        // Only sandboxes come in such numbers.
-        (spec.wants_root, spec.command.provided.sandbox) = (true, true);
+        spec.wants_root = true;
         let switches = Self { engine, spec, alone_ms: f64::NAN };
         switches.create(switches.spec.name.clone()).await.map(|()| switches)
     }
@@ -65,7 +64,9 @@ impl Row for Switches {
     }
 
     fn settings(&self) -> String {
-        format!("Each time is the median of {SWITCHES} resets. The other containers are idle, on roots of their own.")
+        format!(
+            "Each time is the median of {SWITCHES} resets. The other containers are idle sandboxes, on roots of their own."
+        )
     }
 
     async fn finish(self) -> Result<()> {
@@ -77,7 +78,10 @@ impl Row for Switches {
 
 impl Switches {
     async fn create(&self, name: ContainerName) -> Result<()> {
-        let created = self.engine.create(&ContainerSpec { name, ..self.spec.clone() }).await?;
+        let mut spec = ContainerSpec { name, ..self.spec.clone() };
+        // Only sandboxes come in such numbers.
+        spec.command.provided.sandbox = spec.name != self.spec.name;
+        let created = self.engine.create(&spec).await?;
         created.resettable.map_err(|why| Failure::new(format!("a container has no root of its own: {why:?}")))
     }
 
