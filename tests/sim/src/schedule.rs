@@ -26,8 +26,8 @@ const SETTLED_WITHIN: Duration = Duration::from_mins(15);
 /// After all runs are settled, everything is cleaned up within this time: some heartbeats and their answers.
 const CLEAN_WITHIN: Duration = Duration::from_mins(3);
 
-/// Workers keep spare containers for later sandboxes this long.
-const SPARES_LIVE: Duration = Duration::from_mins(11);
+/// By this much later, the spare containers that workers keep for ten minutes after a sandbox are gone too.
+const SPARES_GONE_WITHIN: Duration = Duration::from_mins(11);
 
 /// How often the running commands are checked. The commands that this check is about run for several seconds.
 const CHECK_EVERY: Duration = Duration::from_millis(400);
@@ -135,14 +135,16 @@ async fn check_recovery(plan: &Plan, fleet: &Fleet, users: Vec<JoinHandle<()>>) 
     if !until(SETTLED_WITHIN, async || is_settled(plan, fleet)).await {
         world.violated(format!("not all runs are settled {} s after the faults ended", SETTLED_WITHIN.as_secs()));
     }
-    let mut remains = Vec::new();
-    let spares_live = if plan.agents.is_empty() { Duration::ZERO } else { SPARES_LIVE };
-    let clean = until(CLEAN_WITHIN + spares_live, async || {
-        remains = find_remains(plan, fleet).await;
-        remains.is_empty()
-    });
-    if !clean.await {
-        world.violated(format!("left behind: {remains:?} (promise 7)"));
+    // Only containers may stay for longer, and only after sandboxes.
+    for (limit, with_containers) in [(CLEAN_WITHIN, plan.agents.is_empty()), (SPARES_GONE_WITHIN, true)] {
+        let mut remains = Vec::new();
+        let clean = until(limit, async || {
+            remains = find_remains(plan, fleet, with_containers).await;
+            remains.is_empty()
+        });
+        if !clean.await {
+            return world.violated(format!("left behind: {remains:?} (promise 7)"));
+        }
     }
 }
 
@@ -183,11 +185,13 @@ async fn until(limit: Duration, mut condition: impl AsyncFnMut() -> bool) -> boo
 }
 
 /// Containers, snapshots that should not be kept, and messages in the outbox.
-async fn find_remains(plan: &Plan, fleet: &Fleet) -> Vec<String> {
+async fn find_remains(plan: &Plan, fleet: &Fleet, with_containers: bool) -> Vec<String> {
     let mut remains = Vec::new();
     for (name, engine) in fleet.engines() {
-        let containers = engine.containers().await.unwrap_or_default();
-        remains.extend(containers.iter().map(|container| format!("{name}: container {container}")));
+        if with_containers {
+            let containers = engine.containers().await.unwrap_or_default();
+            remains.extend(containers.iter().map(|container| format!("{name}: container {container}")));
+        }
         let snapshots = engine.snapshots().await.unwrap_or_default();
         let unwanted = snapshots.iter().filter(|snapshot| !checker::may_stay(plan, &name, snapshot));
         remains.extend(unwanted.map(|snapshot| format!("{name}: snapshot {snapshot}")));
