@@ -176,7 +176,7 @@ impl Supervisor {
     }
 
     /// Why no command can start now.
-    fn reason_against(&self, start: &StartCommand) -> Option<&'static str> {
+    fn reason_against(&mut self, start: &StartCommand) -> Option<&'static str> {
         if self.is_busy() {
             Some("another command runs here")
         } else if !self.clean {
@@ -188,7 +188,8 @@ impl Supervisor {
             // P18: check the lease here too, because the worker might have been suspended after its own check.
             Some("its lease has ended")
         } else {
-            None
+            self.needs_filter = self.needs_filter && crate::sys::refuse_admin_calls().is_err();
+            self.needs_filter.then_some("its runtime takes no seccomp filter")
         }
     }
 

@@ -49,6 +49,8 @@ pub(crate) struct Supervisor {
     pub(crate) refused: Option<CannotStart>,
     /// Whether another command may start.
     pub(crate) clean: bool,
+    /// Whether the first command still has to be preceded by [`sys::refuse_admin_calls`].
+    pub(crate) needs_filter: bool,
     /// P17: how long the container lives without a worker.
     pub(crate) orphan_ms: u64,
     /// The time since which no worker has been connected. `None` while a worker is connected.
@@ -72,8 +74,10 @@ struct Readable {
 
 impl Supervisor {
     pub(crate) fn new(socket: PathBuf, orphan_ms: u64) -> io::Result<Self> {
+        let link = Link::new(socket)?;
         Ok(Self {
-            link: Link::new(socket)?,
+            needs_filter: !link.key.bytes().is_empty(),
+            link,
             signals: Signals::new()?,
             groups: Groups::find(),
             baseline: Baseline::take(),

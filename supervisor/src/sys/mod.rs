@@ -2,7 +2,9 @@
 
 #![allow(unsafe_code)]
 
+mod admin_filter;
 mod affinity;
+mod bpf;
 mod capabilities;
 mod exec;
 mod ipc;
@@ -11,6 +13,7 @@ mod ready;
 mod signal_filter;
 mod terminal;
 
+pub(crate) use admin_filter::refuse_admin_calls;
 pub(crate) use affinity::{affinity, current_processor, set_affinity};
 pub(crate) use exec::{ExecPlan, SIGNAL_MAX, SpawnError, spawn, spawn_filtered};
 pub(crate) use ipc::{IpcKind, remove_ipc};

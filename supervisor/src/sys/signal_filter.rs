@@ -2,16 +2,14 @@
 //! signals go their usual way.
 
 use std::io;
-use std::mem::offset_of;
 use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixDatagram;
 
-use libc::{BPF_ABS, BPF_JEQ, BPF_JMP, BPF_K, BPF_LD, BPF_RET, BPF_W, c_long, c_ulong, seccomp_data, sock_filter};
+use libc::{c_long, c_ulong, sock_filter};
 use longshore_supervisor::network::passing;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-/// The kernel's `AUDIT_ARCH` value for native programs. Both architectures are little-endian.
-const ARCHITECTURE: u32 = if cfg!(target_arch = "aarch64") { 0xC000_00B7 } else { 0xC000_003E };
+use super::bpf::{self, ARCHITECTURE, LOAD_ARCHITECTURE, LOAD_CALL, answer, argument, equals, is_call};
 
 /// The second flag needs Linux 5.19. Without it, a signal that the supervisor sends for a process could interrupt that
 /// process's own call, which would then run twice.
@@ -75,13 +73,7 @@ impl SignalFilter {
     /// Runs between `fork` and `exec`, and allocates nothing. Returns `false` if the process must not go on.
     pub(super) fn install(&self) -> bool {
         let mut instructions = instructions(self.program.unwrap_or_else(std::process::id), self.program.is_none());
-        let len = u16::try_from(instructions.len()).unwrap_or_default();
-        let filter = libc::sock_fprog { len, filter: instructions.as_mut_ptr() };
-        // SAFETY: `filter` points to `len` instructions, which the kernel copies.
-        let listener = unsafe {
-            libc::prctl(libc::PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0);
-            libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, FLAGS, &raw const filter)
-        };
+        let listener = bpf::install(&mut instructions, FLAGS);
         // A runtime that has a listener of its own leaves no room for another. The process then runs without a filter.
         let Ok(listener @ 0..) = i32::try_from(listener) else { return true };
         // SAFETY: the descriptor was just opened, and only the `exec` closes it.
@@ -143,20 +135,13 @@ fn low_half(value: u64) -> u32 {
     u32::try_from(value & u64::from(u32::MAX)).unwrap_or_default()
 }
 
-/// The filter's code. Each comparison names how many instructions it skips if the values are equal, and if not.
-#[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "all are small positive constants")]
 fn instructions(program: u32, is_program: bool) -> [sock_filter; 19] {
-    let instruction = |code: u32, k: u32, jt: u8, jf: u8| sock_filter { code: code as u16, jt, jf, k };
-    let load = |offset: usize| instruction(BPF_LD | BPF_W | BPF_ABS, offset as u32, 0, 0);
-    let argument = |number: usize| load(offset_of!(seccomp_data, args) + number * size_of::<u64>());
-    let equals = |value: u32, then: u8, otherwise: u8| instruction(BPF_JMP | BPF_JEQ | BPF_K, value, then, otherwise);
-    let is_call = |number: c_long, then: u8, otherwise: u8| equals(number as u32, then, otherwise);
     // Only the program's descendants can be in its process group, which they address as 0.
     let own_group = if is_program { 0 } else { program };
     [
-        load(offset_of!(seccomp_data, arch)),
+        LOAD_ARCHITECTURE,
         equals(ARCHITECTURE, 0, 16),
-        load(offset_of!(seccomp_data, nr)),
+        LOAD_CALL,
         is_call(libc::SYS_pidfd_send_signal, 13, 0),
         is_call(libc::SYS_kill, 4, 0),
         is_call(libc::SYS_tgkill, 7, 0),
@@ -170,11 +155,11 @@ fn instructions(program: u32, is_program: bool) -> [sock_filter; 19] {
         equals(own_group, 4, 2),
         // tgkill. Go preempts its threads with SIGURG all the time, and that signal ends no process.
         argument(2),
-        equals(libc::SIGURG as u32, 3, 0),
+        equals(libc::SIGURG.cast_unsigned(), 3, 0),
         // The calls that address one process.
         argument(0),
         equals(program, 0, 1),
-        instruction(BPF_RET | BPF_K, libc::SECCOMP_RET_USER_NOTIF, 0, 0),
-        instruction(BPF_RET | BPF_K, libc::SECCOMP_RET_ALLOW, 0, 0),
+        answer(libc::SECCOMP_RET_USER_NOTIF),
+        answer(libc::SECCOMP_RET_ALLOW),
     ]
 }
