@@ -83,8 +83,10 @@ impl Baseline {
     ) -> Result<(), String> {
         // Kill all processes again, because `docker exec` can start a process at any time. If any process existed, the
         // container no longer counts as clean.
-        self.is_restored &= !sys::signal_all(libc::SIGKILL);
-        kill_all(signals)?;
+        if sys::signal_all(libc::SIGKILL) {
+            self.is_restored = false;
+            kill_all(signals)?;
+        }
         let beside_files = if self.is_restored { Ok(()) } else { self.restore_beside_files(&clean.volumes) };
         self.is_restored = beside_files.is_ok();
         beside_files.and(sockets::remove(clean, self.began, contents))
@@ -100,10 +102,10 @@ impl Baseline {
 /// Kills everything, and returns when nothing is left, zombies included.
 fn kill_all(signals: &Signals) -> Result<(), String> {
     let give_up_at = clock::boot_ms() + KILL_MS_MAX;
-    while sys::signal_all(libc::SIGKILL) {
+    loop {
         while matches!(sys::reap(), Reaped::Child { .. }) {}
         if !sys::signal_all(libc::SIGKILL) {
-            break;
+            return Ok(());
         }
         if clock::boot_ms() > give_up_at {
             return Err("a process cannot be killed".to_owned());
@@ -113,5 +115,4 @@ fn kill_all(signals: &Signals) -> Result<(), String> {
         let _ = rustix::event::poll(&mut fds, Some(&timeout));
         signals.drain();
     }
-    Ok(())
 }
