@@ -80,7 +80,7 @@ use super::state::{AttemptKey, Graph, Illegal, JournalState, Ownership};
 
 /// The coordinator's decision logic. Holds the state built from the journal, and the scheduling data derived from that
 /// state and from heartbeats.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Core {
     pub(super) config: CoreConfig,
     epoch: Epoch,
@@ -218,36 +218,7 @@ enum Start {
 impl Core {
     /// A core with an empty journal.
     pub fn new(config: CoreConfig) -> Self {
-        Self {
-            config,
-            epoch: Epoch::default(),
-            state: JournalState::default(),
-            fleet: Fleet::default(),
-            changed: BTreeSet::new(),
-            timers: BTreeSet::new(),
-            stranded: BTreeSet::new(),
-            deadlines: BTreeSet::new(),
-            shares: FairShare::default(),
-            ready: Ready::default(),
-            groups: Groups::default(),
-            run_groups: RunGroups::default(),
-            slots: Slots::default(),
-            loads: Loads::default(),
-            reservations: Reservations::default(),
-            demands: Demands::default(),
-            equal: EqualSteps::default(),
-            sources_checks: BTreeMap::new(),
-            deferrals: BTreeMap::new(),
-            taking_any_host: BTreeSet::new(),
-            beside_images: BTreeMap::new(),
-            resolving: BTreeMap::new(),
-            pin_lookups: BTreeMap::new(),
-            to_resolve_again: BTreeMap::new(),
-            rate_limits: BTreeMap::new(),
-            yielding: BTreeMap::new(),
-            reading_rows: BTreeSet::new(),
-            row_ended_at: BTreeMap::new(),
-        }
+        Self { config, ..Self::default() }
     }
 
     /// Replays one entry of the journal, written at `at`. This produces no effects, because they are already in the

@@ -6,7 +6,7 @@ use longshore_protocol::{BlobHash, InfraStage, Outcome, WorkerId};
 
 use crate::journal::{End, JobQueue, JournaledBase, LogGap, Millis, Origin};
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct AttemptState {
     /// The queue of the attempt's job. `None` if no worker could run the attempt.
     pub(crate) queue: Option<JobQueue>,
@@ -33,20 +33,7 @@ pub(crate) struct AttemptState {
 
 impl AttemptState {
     pub(crate) fn new(queue: Option<JobQueue>, base: Option<JournaledBase>, dispatched_at: Millis) -> Self {
-        Self {
-            queue,
-            base,
-            dispatched_at,
-            owner: None,
-            accepted_at: None,
-            started_at: None,
-            container: None,
-            end: None,
-            ended_at: None,
-            log: None,
-            follows: None,
-            detached: false,
-        }
+        Self { queue, base, dispatched_at, ..Self::default() }
     }
 
     /// The outcome that the step would get if this were its last attempt. Returns `None` if the attempt has not ended,

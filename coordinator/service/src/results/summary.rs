@@ -58,6 +58,7 @@ pub async fn summarize(member: &Member, blobs: &Blobs, options: &SummaryOptions)
     sums.finish(member)
 }
 
+#[derive(Default)]
 struct Sums<'a> {
     by: Option<&'a str>,
     ks: Vec<u32>,
@@ -95,16 +96,7 @@ impl<'a> Sums<'a> {
             all: Tally::new(&ks, samples.is_some()),
             has_samples: samples.is_some(),
             ks,
-            groups: IndexMap::new(),
-            ungrouped: 0,
-            has_seen_by: false,
-            first_fields: None,
-            slowest: Vec::new(),
-            flaky: Vec::new(),
-            flaky_count: 0,
-            tried_again: 0,
-            out_of_memory: 0,
-            hosts: BTreeMap::new(),
+            ..Self::default()
         }
     }
 

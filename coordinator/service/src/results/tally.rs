@@ -13,6 +13,7 @@ use super::statistics::{Clusters, pass_at_k};
 /// a new name.
 const MEANS_MAX: usize = 256;
 
+#[derive(Default)]
 pub(super) struct Tally {
     counts: Counts,
     clusters: Clusters,
@@ -51,13 +52,9 @@ struct SumsAtK {
 impl Tally {
     pub(super) fn new(ks: &[u32], has_samples: bool) -> Self {
         Self {
-            counts: Counts::default(),
-            clusters: Clusters::default(),
             pass_at_k: ks.iter().map(|k| SumsAtK { k: *k, ..SumsAtK::default() }).collect(),
-            means: BTreeMap::new(),
-            row_number: 0,
-            row: Trials::default(),
             tasks: has_samples.then(BTreeMap::new),
+            ..Self::default()
         }
     }
 

@@ -8,6 +8,7 @@ use super::plain::plain;
 const HEIGHT: usize = 200;
 
 /// Which line of a log each row of a terminal shows.
+#[derive(Default)]
 pub(super) struct Screen {
     /// The number of the log line on each row. Empty until the cursor first moves up, and then filled with the latest
     /// lines.
@@ -19,10 +20,6 @@ pub(super) struct Screen {
 }
 
 impl Screen {
-    pub(super) fn new() -> Self {
-        Self { rows: VecDeque::new(), cursor: 0, overwritten: Vec::new() }
-    }
-
     /// Processes some lines. `first` is the number of the first one.
     pub(super) fn read(&mut self, first: u64, bytes: &[u8]) {
         if self.rows.is_empty() {
@@ -89,7 +86,7 @@ mod tests {
     use super::*;
 
     fn overwritten(first: u64, text: &str) -> Vec<(u64, u64)> {
-        let mut screen = Screen::new();
+        let mut screen = Screen::default();
         screen.read(first, text.replace('^', "\x1b[").as_bytes());
         screen.overwritten
     }

@@ -39,7 +39,7 @@ pub async fn search(reader: LogReader, from: u64, text: &str) -> Result<LogMatch
 pub async fn outline(reader: LogReader, from: u64) -> Result<LogOutline, ChunkError> {
     let mut marks = Vec::new();
     let mut finder = Finder::default();
-    let mut screen = Screen::new();
+    let mut screen = Screen::default();
     let (end, more) = scan(reader, from, |first, bytes| {
         let text = &plain(bytes);
         screen.read(first, bytes);
