@@ -59,22 +59,29 @@ pub enum Outcome {
 }
 
 /// Who or what cancelled an attempt.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::Display)]
 #[serde(rename_all = "snake_case")]
 pub enum CancelledBy {
     /// The user, who cancelled the run or the step.
+    #[strum(to_string = "the user")]
     User,
     /// The run took longer than its timeout.
+    #[strum(to_string = "the run's timeout")]
     RunTimeout,
     /// Another step of the run failed, and the cancelled step does not have `keep_going` set.
+    #[strum(to_string = "the failure of {0}")]
     Sibling(String),
     /// A newer run of the same concurrency group was submitted.
+    #[strum(to_string = "a newer run of its group")]
     NewerRun,
 }
 
 /// The phase of an attempt in which an infrastructure failure happened.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, strum::Display,
+)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum InfraStage {
     /// No worker accepted the job within its `queue_timeout`.
     Queue,
@@ -108,6 +115,7 @@ fn known_cause<'de, D: Deserializer<'de>>(from: D) -> Result<Option<InfraCause>,
     Serialize,
     Deserialize,
     JsonSchema,
+    strum::Display,
     strum::IntoStaticStr,
     strum::VariantArray,
 )]
@@ -169,12 +177,6 @@ impl InfraCause {
 
     fn word(self) -> &'static str {
         self.into()
-    }
-}
-
-impl fmt::Display for InfraCause {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.word())
     }
 }
 
@@ -242,30 +244,6 @@ impl Outcome {
     pub fn infra(stage: InfraStage, reason: impl Into<InfraReason>) -> Self {
         let InfraReason { text, cause } = reason.into();
         Self::Infra { stage, reason: text, cause }
-    }
-}
-
-impl fmt::Display for InfraStage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Queue => "queue",
-            Self::Claim => "claim",
-            Self::Prepare => "prepare",
-            Self::Exec => "exec",
-            Self::Snapshot => "snapshot",
-            Self::Lease => "lease",
-        })
-    }
-}
-
-impl fmt::Display for CancelledBy {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::User => f.write_str("the user"),
-            Self::RunTimeout => f.write_str("the run's timeout"),
-            Self::Sibling(step) => write!(f, "the failure of {step}"),
-            Self::NewerRun => f.write_str("a newer run of its group"),
-        }
     }
 }
 

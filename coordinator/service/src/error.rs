@@ -14,8 +14,9 @@ use crate::results::ResultsError;
 /// The maximum number of missing blobs that an error message lists. This is enough to see what is wrong.
 const MISSING_NAMED: usize = 20;
 
-/// Why a request failed.
-#[derive(Debug, thiserror::Error)]
+/// Why a request failed. A variant's name is its [code](Self::code), so renaming one changes the API.
+#[derive(Debug, thiserror::Error, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum ServiceError {
     /// `bad_request`: the request cannot be read.
     #[error("{0}")]
@@ -25,6 +26,7 @@ pub enum ServiceError {
     Unauthorized,
     /// `unauthorized`: the token has expired.
     #[error("the token has expired")]
+    #[strum(serialize = "unauthorized")]
     Expired,
     /// `too_many_guesses`: the caller's address is rate-limited.
     #[error("too many wrong tokens have come from this address")]
@@ -34,6 +36,7 @@ pub enum ServiceError {
     NoPass,
     /// `policy_breach`: the pipeline violates the policy. The fields are the message and the violations.
     #[error("{0}")]
+    #[strum(serialize = "policy_breach")]
     Breaches(String, Vec<StepBreach>),
     /// `invalid_policy`: the policy file has errors. The message quotes their lines.
     #[error("{0}")]
@@ -106,6 +109,7 @@ pub enum ServiceError {
     InvalidPipeline(String),
     /// `invalid_pipeline`: the pipeline file has errors. The message quotes their lines.
     #[error("{0}")]
+    #[strum(serialize = "invalid_pipeline")]
     InvalidFile(String),
     /// `invalid_archive`: the uploaded project cannot be unpacked.
     #[error("{0}")]
@@ -148,42 +152,7 @@ impl ServiceError {
 
     /// The stable error code that programs compare.
     pub fn code(&self) -> &'static str {
-        match self {
-            Self::BadRequest(_) => "bad_request",
-            Self::Unauthorized | Self::Expired => "unauthorized",
-            Self::TooManyGuesses => "too_many_guesses",
-            Self::NoPass => "no_pass",
-            Self::Breaches(..) => "policy_breach",
-            Self::InvalidPolicy(_) => "invalid_policy",
-            Self::Forbidden(_) => "forbidden",
-            Self::KeyReused(_) => "key_reused",
-            Self::NoTokens => "no_tokens",
-            Self::CannotDrain => "cannot_drain",
-            Self::NoWorker(_) => "no_worker",
-            Self::Busy(_) => "busy",
-            Self::OverLimit(_) => "over_limit",
-            Self::NotFound(_) => "not_found",
-            Self::RunExists(_) => "run_exists",
-            Self::RunOpen => "run_open",
-            Self::OtherProcess(_) => "other_process",
-            Self::NothingToRetry(_) => "nothing_to_retry",
-            Self::NothingToApprove => "nothing_to_approve",
-            Self::NoPoolForForks => "no_pool_for_forks",
-            Self::Superseded { .. } => "superseded",
-            Self::NoSecretsKey => "no_secrets_key",
-            Self::BlobsMissing(_) => "blobs_missing",
-            Self::TooLarge(_) => "too_large",
-            Self::DiskFull(_) => "disk_full",
-            Self::InvalidPipeline(_) | Self::InvalidFile(_) => "invalid_pipeline",
-            Self::InvalidArchive(_) => "invalid_archive",
-            Self::HashMismatch(_) => "hash_mismatch",
-            Self::UnusableRepository(_) => "unusable_repository",
-            Self::WrongSignature => "wrong_signature",
-            Self::ReadOnly => "read_only",
-            Self::NotLeading => "not_leading",
-            Self::NotNeeded => "not_needed",
-            Self::Internal(_) => "internal",
-        }
+        self.into()
     }
 
     /// What the user can do about the error.

@@ -1,7 +1,6 @@
 //! API tokens and what they allow.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::str::FromStr;
 
 use longshore_core::journal::Millis;
@@ -21,6 +20,7 @@ use strum::VariantArray as _;
     Serialize,
     Deserialize,
     JsonSchema,
+    strum::Display,
     strum::IntoStaticStr,
     strum::VariantArray,
 )]
@@ -49,12 +49,6 @@ impl Scope {
     /// The scope's name, as written in JSON.
     pub fn word(self) -> &'static str {
         self.into()
-    }
-}
-
-impl fmt::Display for Scope {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.word())
     }
 }
 

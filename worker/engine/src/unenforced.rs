@@ -1,19 +1,21 @@
 //! The resource limits that an Engine may be unable to enforce.
 
-use std::fmt;
-
 use longshore_protocol::observed::LimitKind;
 
 /// A limit that an Engine accepts, and then drops with only a warning. It is displayed as the cause.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
 pub enum Unenforced {
     /// The Engine cannot limit memory at all.
+    #[strum(to_string = "the Engine cannot enforce `memory`, because it lacks the memory cgroup")]
     Memory,
     /// The Engine limits memory but not swap, and its host may have swap.
+    #[strum(to_string = "the Engine cannot enforce `memory`, because it cannot limit swap")]
     Swap,
     /// The Engine cannot set a CPU quota.
+    #[strum(to_string = "the Engine cannot enforce `cpus`, because it lacks the CPU quotas of the cpu cgroup")]
     Cpus,
     /// The Engine cannot limit the number of processes.
+    #[strum(to_string = "the Engine cannot enforce `pids`, because it lacks the pids cgroup")]
     Pids,
 }
 
@@ -35,16 +37,5 @@ impl Unenforced {
             Self::Cpus => "use a kernel with CONFIG_CFS_BANDWIDTH, or delegate `cpu` to a rootless Engine",
             Self::Pids => "use a kernel with CONFIG_CGROUP_PIDS, or delegate `pids` to a rootless Engine",
         }
-    }
-}
-
-impl fmt::Display for Unenforced {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Memory => "the Engine cannot enforce `memory`, because it lacks the memory cgroup",
-            Self::Swap => "the Engine cannot enforce `memory`, because it cannot limit swap",
-            Self::Cpus => "the Engine cannot enforce `cpus`, because it lacks the CPU quotas of the cpu cgroup",
-            Self::Pids => "the Engine cannot enforce `pids`, because it lacks the pids cgroup",
-        })
     }
 }

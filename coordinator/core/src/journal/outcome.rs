@@ -1,7 +1,5 @@
 //! How a run ended, and which of its steps a user wants retried.
 
-use std::fmt;
-
 use longshore_protocol::Outcome;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -9,8 +7,9 @@ use serde::{Deserialize, Serialize};
 use super::row_counts::Verdict;
 
 /// How a run ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema, strum::Display)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum RunOutcome {
     /// Every step passed.
     Passed,
@@ -33,18 +32,6 @@ impl RunOutcome {
             Self::Infra => 3,
             Self::Cancelled => 130,
         }
-    }
-}
-
-impl fmt::Display for RunOutcome {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Passed => "passed",
-            Self::Failed => "failed",
-            Self::TimedOut => "timed_out",
-            Self::Infra => "infra",
-            Self::Cancelled => "cancelled",
-        })
     }
 }
 

@@ -50,14 +50,9 @@ pub(super) struct Starting {
 }
 
 /// A part of the output is missing, so the rest is of no use.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub(super) struct MissingOutput(String);
-
-impl std::fmt::Display for MissingOutput {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.0)
-    }
-}
 
 impl Command {
     /// Whether the command is still running, as far as the supervisor has reported.
