@@ -8,11 +8,11 @@ use longshore_engine::{
     StepFile,
 };
 use longshore_protocol::features::LinuxCapabilities;
-use longshore_supervisor::wire::{self, Guards, StartCommand};
+use longshore_supervisor::calls;
+use longshore_supervisor::wire::{self, Guards, PROXY_SOCKET, StartCommand};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 
-use super::files::Files;
 use super::inject;
 use super::link::Request;
 use super::supervisors::{ImageDefaults, Supervisors};
@@ -55,7 +55,7 @@ impl Commands for Supervisors {
 
     async fn connections(&self, container: &ContainerName) -> Result<Connections, EngineError> {
         self.require(container).await?;
-        let proxy = self.begun()?.listen(container.as_str(), Files::listen_for_proxy).await?;
+        let proxy = self.begun()?.listen(container.as_str(), |files, name| files.bind(name, PROXY_SOCKET)).await?;
         let routed = self.route(container.as_str()).await?;
         let inward = self.opener(container.as_str()).await?;
         Ok(Connections { proxy, routed, inward })
@@ -104,7 +104,7 @@ impl Supervisors {
     pub(crate) async fn calls(&self, container: &ContainerName) -> Result<Calls, EngineError> {
         let supervised = self.require(container).await?;
         let begun = self.begun()?;
-        let listener = begun.listen(container.as_str(), Files::listen_for_calls).await?;
+        let listener = begun.listen(container.as_str(), |files, name| files.bind(name, calls::SOCKET)).await?;
         let door = begun.door(container.as_str(), supervised.pid, listener);
         let sockets = stream::unfold(door, async |mut door| Some((door.supervisor().await, door)));
         Ok(sockets.map(|socket| Ok(Box::new(socket?) as _)).boxed())

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use longshore_engine::{ContainerName, EngineError};
 use longshore_supervisor::extraction::{Extract, Extracted};
+use longshore_supervisor::wire::EXTRACT_SOCKET;
 use tokio::io::{AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::timeout;
 
 use super::errors::broken;
-use super::files::Files;
 use super::link::Request;
 use super::supervisors::Supervisors;
 
@@ -38,7 +38,7 @@ impl Supervisors {
     ) -> Result<Extracted, EngineError> {
         let supervised = self.require(container).await?;
         let _turn = supervised.extracting.lock().await;
-        let listener = self.begun()?.listen(container.as_str(), Files::listen_for_files).await?;
+        let listener = self.begun()?.listen(container.as_str(), |files, name| files.bind(name, EXTRACT_SOCKET)).await?;
         let workdir = request.workdir.clone().filter(|dir| !dir.is_empty()).or(supervised.image.workdir.clone());
         supervised.link.call(|answer| Request::Extract(Extract { workdir, ..request.clone() }, answer)).await?;
 

@@ -22,7 +22,7 @@ use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 
 use longshore_protocol::tls::{self, pem};
-use longshore_supervisor::wire::{EXTRACT_SOCKET, HOST_CA_FILE, KEY_FILE, OPEN_SOCKET, OPERATOR_CA_FILE, PROXY_SOCKET};
+use longshore_supervisor::wire::{HOST_CA_FILE, KEY_FILE, OPERATOR_CA_FILE};
 use uuid::Uuid;
 
 /// The supervisor's static binary for this machine's architecture, built by `build.rs`.
@@ -187,27 +187,8 @@ impl Files {
         self.bind(container, "sock")
     }
 
-    /// Listens on the socket through which a container's supervisor sends extracted files. Does blocking I/O.
-    pub(super) fn listen_for_files(&self, container: &str) -> io::Result<UnixListener> {
-        self.bind(container, EXTRACT_SOCKET)
-    }
-
-    /// Listens in a container's directory for the connections to a command's proxy. Does blocking I/O.
-    pub(super) fn listen_for_proxy(&self, container: &str) -> io::Result<UnixListener> {
-        self.bind(container, PROXY_SOCKET)
-    }
-
-    /// Listens in a container's directory for the sockets that its supervisor opens. Does blocking I/O.
-    pub(super) fn listen_for_sockets(&self, container: &str) -> io::Result<UnixListener> {
-        self.bind(container, OPEN_SOCKET)
-    }
-
-    /// Listens in a container's directory for the calls to a sandbox. Does blocking I/O.
-    pub(super) fn listen_for_calls(&self, container: &str) -> io::Result<UnixListener> {
-        self.bind(container, longshore_supervisor::calls::SOCKET)
-    }
-
-    fn bind(&self, container: &str, socket: &str) -> io::Result<UnixListener> {
+    /// Listens on the socket of this name in a container's directory. Does blocking I/O.
+    pub(super) fn bind(&self, container: &str, socket: &str) -> io::Result<UnixListener> {
         // A socket's path has at most 107 bytes, but the directory's path may be longer. So the directory is opened,
         // and named by its descriptor.
         let dir = File::open(self.dir(container))?;

@@ -15,9 +15,9 @@ use longshore_engine::{EngineError, Routed};
 use longshore_protocol::process::blocking;
 use longshore_supervisor::network::{Change, Listeners, Sockets, is_routed};
 use longshore_supervisor::overlay::helper::claim_router;
+use longshore_supervisor::wire::OPEN_SOCKET;
 
 use super::errors::broken;
-use super::files::Files;
 use super::helper::Role;
 use super::opener::Opener;
 use super::supervisors::{Routing, Supervisors};
@@ -96,7 +96,7 @@ impl Supervisors {
         let supervised = self.connected(container)?;
         let open = async || {
             let begun = self.begun()?;
-            let listener = begun.listen(container, Files::listen_for_sockets).await?;
+            let listener = begun.listen(container, |files, name| files.bind(name, OPEN_SOCKET)).await?;
             Ok(Arc::new(Opener::new(supervised.link.clone(), begun.door(container, supervised.pid, listener))))
         };
         Box::pin(supervised.opener.get_or_try_init(open)).await.cloned()
