@@ -74,11 +74,7 @@ async fn feed(mut tar: impl AsyncRead + Unpin, chunks: mpsc::Sender<io::Result<B
         let mut chunk = BytesMut::with_capacity(CHUNK_BYTES);
         let read = tar.read_buf(&mut chunk).await;
         let last = !matches!(read, Ok(1..));
-        let sent = match read {
-            Ok(0) => chunks.send(Ok(Bytes::new())).await,
-            Ok(_) => chunks.send(Ok(chunk.freeze())).await,
-            Err(error) => chunks.send(Err(error)).await,
-        };
+        let sent = chunks.send(read.map(|_| chunk.freeze())).await;
         if last || sent.is_err() {
             return;
         }

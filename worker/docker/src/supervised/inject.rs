@@ -59,33 +59,24 @@ async fn send(
         Some(answer) => answer,
         None => unpacked.await,
     };
-    match read {
-        // An input error takes precedence, because a reader that checks a hash fails only after everything has been
-        // unpacked.
-        Err(Unread::Input(error)) => Err(EngineError::Input { reason: error.to_string() }),
-        Err(Unread::Link(error)) => Err(error),
-        Ok(()) => unpacked,
-    }
+    // An input error takes precedence, because a reader that checks a hash fails only after everything has been
+    // unpacked.
+    read.and(unpacked)
 }
 
-/// Why the tar was not sent completely.
-enum Unread {
-    Input(std::io::Error),
-    Link(EngineError),
-}
-
-async fn feed(link: &Link, mut tar: impl AsyncRead + Unpin) -> Result<(), Unread> {
+async fn feed(link: &Link, mut tar: impl AsyncRead + Unpin) -> Result<(), EngineError> {
+    let unreadable = |error: std::io::Error| EngineError::Input { reason: error.to_string() };
     loop {
         let mut chunk = BytesMut::with_capacity(CHUNK_BYTES);
         while chunk.len() < CHUNK_BYTES {
             // Combine small reads into one chunk, because sending a frame for each read would be mostly overhead.
-            if tar.read_buf(&mut chunk).await.map_err(Unread::Input)? == 0 {
+            if tar.read_buf(&mut chunk).await.map_err(unreadable)? == 0 {
                 break;
             }
         }
         if chunk.is_empty() {
             return Ok(());
         }
-        link.send(Request::InjectData(chunk.freeze())).await.map_err(Unread::Link)?;
+        link.send(Request::InjectData(chunk.freeze())).await?;
     }
 }
