@@ -96,6 +96,8 @@ impl FakeEngine {
     }
 }
 
+impl longshore_engine::Engine for FakeEngine {}
+
 impl Host for FakeEngine {
     fn proxies(&self) -> Vec<(String, String)> {
         Vec::new()

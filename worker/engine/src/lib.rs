@@ -93,26 +93,6 @@ pub trait Engine:
 {
 }
 
-impl<
-    T: Host
-        + Containers
-        + Commands
-        + Reuse
-        + Images
-        + Snapshots
-        + Layers
-        + HostCaches
-        + Services
-        + Shells
-        + Sandboxes
-        + Clone
-        + Send
-        + Sync
-        + 'static,
-> Engine for T
-{
-}
-
 /// The traits that make up an [`Engine`]. Import them to call methods on a concrete Engine type.
 pub mod prelude {
     pub use crate::{

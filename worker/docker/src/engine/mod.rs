@@ -8,3 +8,5 @@ mod images;
 mod sandboxes;
 mod snapshots;
 mod unenforced;
+
+impl longshore_engine::Engine for crate::DockerEngine {}
