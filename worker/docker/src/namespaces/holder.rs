@@ -116,7 +116,7 @@ impl Holders {
         match self.facts(&name).await {
             Ok(facts) => Ok(facts.into_free_holder()),
             Err(error) => {
-                if let Err(error) = self.remove(&name).await {
+                if let Err(error) = self.supervisors.remove(&name).await {
                     tracing::warn!(container = name, %error, "an unusable network namespace could not be removed");
                 }
                 Err(error)
@@ -170,13 +170,6 @@ impl Holders {
         let process = blocking(move || Process::of(pid)).await.map_err(unreadable)?;
         let own = process.settled(|_| true).await.map_err(unreadable)?;
         Ok(Facts { id: inspected.id.unwrap_or_default(), process, own, resolves })
-    }
-
-    pub(super) async fn remove(&self, name: &str) -> Result<(), EngineError> {
-        self.supervisors.end(name).await;
-        containers::remove(&self.api, name).await?;
-        self.supervisors.forget(name).await;
-        Ok(())
     }
 }
 

@@ -134,7 +134,7 @@ impl Namespaces {
     }
 
     async fn remove(&self, duty: &WorkerSetup, number: u32) -> Result<(), EngineError> {
-        self.containers.remove(&name(&duty.worker, number)).await?;
+        self.supervisors.remove(&name(&duty.worker, number)).await?;
         let records = {
             let mut state = self.state();
             state.holders.remove(&number);
@@ -238,11 +238,11 @@ impl Namespaces {
         let found = self.containers.list(&duty.worker).await?;
         let names: Vec<String> = found.iter().map(|found| name(&duty.worker, found.number)).collect();
         if !self.containers.api.may_deadlock_on_parallel_exits() {
-            return join_all(names.iter().map(|name| self.containers.remove(name))).await.into_iter().collect();
+            return join_all(names.iter().map(|name| self.supervisors.remove(name))).await.into_iter().collect();
         }
         for name in &names {
             // Stop at the first error. An unresponsive Engine would otherwise cost one timeout for each container.
-            self.containers.remove(name).await?;
+            self.supervisors.remove(name).await?;
         }
         Ok(())
     }

@@ -181,15 +181,8 @@ impl ServiceContainers {
         let prefix = step.service("");
         let found = self.api.list_containers(Some(("name", &prefix))).await?;
         let names: Vec<_> = found.iter().flat_map(names_of).filter(|name| name.starts_with(&prefix)).collect();
-        try_join_all(names.into_iter().map(|name| self.remove_one(name))).await.map(drop)
-    }
-
-    /// Only a sandbox's service has a supervisor.
-    async fn remove_one(&self, name: &str) -> Result<(), EngineError> {
-        self.supervisors.end(name).await;
-        containers::remove(&self.api, name).await?;
-        self.supervisors.forget(name).await;
-        Ok(())
+        // Only a sandbox's service has a supervisor.
+        try_join_all(names.into_iter().map(|name| self.supervisors.remove(name))).await.map(drop)
     }
 
     fn without(&self) -> MutexGuard<'_, HashSet<ContainerName>> {

@@ -26,7 +26,7 @@ use super::opener::Opener;
 use super::roots::Roots;
 use super::start::Begun;
 use crate::api::{Api, ProxyEnvironment};
-use crate::containers::{Ipv6, has_cache_at};
+use crate::containers::{self, Ipv6, has_cache_at};
 
 /// How long a supervisor may take to exit before the Engine kills it. It exits at once, unless the host is swapping.
 const END: Duration = Duration::from_secs(2);
@@ -291,6 +291,14 @@ impl Supervisors {
             Ok(Err(error)) => tracing::debug!(container, %error, "the supervisor is not connected: it will be killed"),
             Err(_) => tracing::debug!(container, "the supervisor does not end: it will be killed"),
         }
+    }
+
+    /// Removes a container, after [ending](Self::end) its supervisor if it has one.
+    pub(crate) async fn remove(&self, container: &str) -> Result<(), EngineError> {
+        self.end(container).await;
+        containers::remove(&self.api, container).await?;
+        self.forget(container).await;
+        Ok(())
     }
 
     /// Removes the helper containers. Called when the worker stops.
