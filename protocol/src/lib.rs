@@ -23,7 +23,7 @@
 //!
 //! Coordinator and worker also share [`process`], their access to tasks, time and random numbers; [`metric`], the table
 //! of their metrics; [`http`], which builds their HTTP clients; [`encoding`], how they read text files;
-//! [`backoff`], the pauses between retries; and their [`version`].
+//! [`files`], for files that may be missing; [`backoff`], the pauses between retries; and their [`version`].
 //!
 //! The rules `P1` … `P37` are numbered in `docs/internals/protocol.md`, the promises 1 to 8 in `docs/internals/architecture.md`.
 
@@ -38,6 +38,7 @@ pub mod dockerfile;
 pub mod encoding;
 pub mod event;
 pub mod features;
+pub mod files;
 pub mod fit;
 pub mod hashes;
 pub mod heartbeat;

@@ -6,6 +6,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read};
 use std::path::PathBuf;
 
+use longshore_protocol::files::unless_missing;
 use longshore_protocol::{EngineId, ExecutionId};
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
@@ -48,10 +49,8 @@ impl RunLock {
     /// Takes the lock of a dead process. Returns `None` if the lock is held, missing or unreadable, because there is
     /// then no proof that the process has died.
     pub(super) fn take_dead(path: PathBuf) -> io::Result<Option<(Self, LockNote)>> {
-        let file = match OpenOptions::new().read(true).write(true).open(&path) {
-            Ok(file) => file,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(error),
+        let Some(file) = unless_missing(OpenOptions::new().read(true).write(true).open(&path))? else {
+            return Ok(None);
         };
         if flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() || !path.exists() {
             return Ok(None);

@@ -25,6 +25,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use longshore_protocol::files::unless_missing;
 use longshore_protocol::{EngineId, RunId, WorkerId};
 use longshore_storage::history::History;
 
@@ -197,10 +198,7 @@ impl StateDir {
     }
 
     pub(crate) fn remove_worker_dir(&self, run: RunId) -> io::Result<()> {
-        match fs::remove_dir_all(self.worker_dir(run)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => Ok(()),
-        }
+        unless_missing(fs::remove_dir_all(self.worker_dir(run))).map(drop)
     }
 }
 

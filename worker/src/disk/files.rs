@@ -1,4 +1,4 @@
-//! How files in the state directory are replaced and removed.
+//! How files in the state directory are replaced.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -15,11 +15,4 @@ pub(super) fn replace_file(dir: &Path, name: &str, bytes: &[u8]) -> io::Result<F
     // The rename is on disk only after its directory is synced.
     File::open(dir)?.sync_all()?;
     Ok(file)
-}
-
-pub(super) fn remove_if_exists(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
 }

@@ -9,6 +9,7 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use longshore_protocol::files::unless_missing;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
@@ -76,10 +77,7 @@ impl RecordLog {
     pub(super) fn open(dir: &Path) -> Result<Self, WorkerError> {
         let path = dir.join(NAME);
         let failed = |source| WorkerError::State { path: path.clone(), source };
-        let bytes = match std::fs::read(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            read => read.map_err(failed)?,
-        };
+        let bytes = unless_missing(std::fs::read(&path)).map_err(failed)?.unwrap_or_default();
         let mut records = Records::default();
         let mut rest = &bytes[..];
         while let Some((payload, behind)) = next_frame(rest) {

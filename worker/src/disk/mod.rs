@@ -30,12 +30,13 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
+use longshore_protocol::files::unless_missing;
 use longshore_protocol::process::random;
 use longshore_protocol::{EngineId, Epoch, Incarnation, WorkerId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use self::files::{remove_if_exists, replace_file};
+use self::files::replace_file;
 use self::log::RecordLog;
 use self::records::{AttemptKey, Records};
 use crate::error::WorkerError;
@@ -209,7 +210,7 @@ impl Disk {
     /// Deletes the file with an attempt's output. The caller must delete the attempt's record first. A crash in between
     /// then leaves only an unreferenced file, which the worker deletes at its next start.
     pub(crate) fn remove_spool(&self, key: AttemptKey) -> io::Result<()> {
-        remove_if_exists(&self.spool_path(key))
+        unless_missing(fs::remove_file(self.spool_path(key))).map(drop)
     }
 
     /// Deletes the output files of all attempts that are not in `records`.
@@ -220,7 +221,7 @@ impl Disk {
         for entry in fs::read_dir(&dir).map_err(failed)? {
             let path = entry.map_err(failed)?.path();
             if !kept.contains(&path) {
-                remove_if_exists(&path).map_err(failed)?;
+                unless_missing(fs::remove_file(&path)).map_err(failed)?;
             }
         }
         Ok(())
@@ -239,19 +240,15 @@ impl Disk {
     /// Deletes the log of records. Called when the directory gets a new worker id.
     fn remove_records(&self) -> Result<(), WorkerError> {
         let path = self.dir.join(log::NAME);
-        remove_if_exists(&path).map_err(|source| WorkerError::State { path, source })
+        unless_missing(fs::remove_file(&path)).map(drop).map_err(|source| WorkerError::State { path, source })
     }
 
     fn read<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, WorkerError> {
         let path = self.dir.join(name);
-        match fs::read(&path) {
-            Ok(bytes) => match serde_json::from_slice(&bytes) {
-                Ok(value) => Ok(Some(value)),
-                Err(error) => Err(WorkerError::BadState { path, reason: error.to_string() }),
-            },
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(source) => Err(WorkerError::State { path, source }),
-        }
+        let bytes =
+            unless_missing(fs::read(&path)).map_err(|source| WorkerError::State { path: path.clone(), source })?;
+        let value = bytes.map(|bytes| serde_json::from_slice(&bytes)).transpose();
+        value.map_err(|error| WorkerError::BadState { path, reason: error.to_string() })
     }
 
     fn write<T: Serialize>(&self, name: &str, value: &T) -> Result<(), WorkerError> {

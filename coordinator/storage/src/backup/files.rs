@@ -7,13 +7,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use longshore_protocol::BlobHash;
+use longshore_protocol::files::unless_missing;
 use longshore_wire::logs::packed;
 use serde::Serialize;
 use tokio::io::{AsyncWriteExt as _, BufReader};
 use tokio_util::io::StreamReader;
 
 use super::{BLOB_DIR, Place, at};
-use crate::blobs::{HELD, OWNER, files as list, is_mark, unless_missing};
+use crate::blobs::{HELD, OWNER, files as list, is_mark};
 
 /// How many bytes are read at a time during an upload.
 const PIECE_BYTES: usize = 256 * 1024;

@@ -14,12 +14,13 @@ use std::{fmt, fs};
 use crate::store::postgres::PostgresStore;
 use crate::store::sqlite::SqliteStore;
 use futures_util::future::BoxFuture;
+use longshore_protocol::files::unless_missing;
 use longshore_protocol::process::wall_ms;
 use serde::{Deserialize, Serialize};
 
 pub use self::files::Copied;
 pub use self::restore::{Credential, RestoreOptions, Restored, restore};
-use crate::blobs::{self, Bucket, unless_missing};
+use crate::blobs::{self, Bucket};
 use crate::store::postgres::PostgresAddress;
 use crate::store::{Store as _, StoreError, postgres_dump};
 

@@ -8,6 +8,7 @@ use crate::store::postgres::PostgresStore;
 use crate::store::sqlite::SqliteStore;
 use futures_util::future::LocalBoxFuture;
 use longshore_core::view::RunSummary;
+use longshore_protocol::files::unless_missing;
 use longshore_protocol::process::wall_ms;
 use serde::Serialize;
 use serde_json::Value;
@@ -15,7 +16,7 @@ use walkdir::WalkDir;
 
 use super::files::{self, Copied};
 use super::{BLOB_DIR, BackupError, Manifest, Place, SQLITE_FILE, at, lock, refused};
-use crate::blobs::{unless_missing, walk_failure};
+use crate::blobs::walk_failure;
 use crate::store::contents::{Adjustment, Contents, Credentials};
 use crate::store::documents::Kind;
 use crate::store::{Store, postgres_dump};

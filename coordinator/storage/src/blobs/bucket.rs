@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use longshore_protocol::BlobHash;
+use longshore_protocol::files::unless_missing;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::buffered::BufWriter;
 use object_store::prefix::PrefixStore;
@@ -17,7 +18,6 @@ use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _, PutPayload, Ret
 use tokio::io::{AsyncBufRead, AsyncWriteExt as _};
 
 use super::bucket_http::Connector;
-use super::dir::unless_missing;
 use super::listed::{Listed, StoredBlob, name};
 
 /// S3 cannot update an object's timestamp, so an empty object with this suffix records when a blob was renewed.

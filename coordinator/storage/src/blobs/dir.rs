@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use longshore_protocol::BlobHash;
+use longshore_protocol::files::unless_missing;
 use walkdir::WalkDir;
 
 use super::incoming::INCOMING;
@@ -166,12 +167,4 @@ pub(super) fn remove(dir: &Path, blob: &StoredBlob, before_ms: u64) -> io::Resul
 fn modified_ms(metadata: &Metadata) -> io::Result<u64> {
     let since = metadata.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
     Ok(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
-}
-
-/// Turns a "not found" error into `None`.
-pub(crate) fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
-    match result {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        result => result.map(Some),
-    }
 }

@@ -27,7 +27,7 @@ use tokio_util::io::ReaderStream;
 
 pub use self::bucket::Bucket;
 pub use self::dir::SHARED_BY;
-pub(crate) use self::dir::{HELD, OWNER, files, link_all, unless_missing, walk_failure};
+pub(crate) use self::dir::{HELD, OWNER, files, link_all, walk_failure};
 pub(crate) use self::incoming::Incoming;
 pub(crate) use self::listed::is_mark;
 pub use self::listed::{Listed, StoredBlob};

@@ -7,10 +7,10 @@ use std::{fs, io};
 use crate::store::sqlite::SqliteStore;
 use longshore_core::journal::{CacheKey, CacheRecord};
 use longshore_protocol::RunId;
+use longshore_protocol::files::unless_missing;
 use longshore_protocol::process::blocking;
 
 use super::{History, Owner};
-use crate::blobs::unless_missing;
 use crate::store::{Store, to_json};
 
 impl History {

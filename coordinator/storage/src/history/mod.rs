@@ -29,11 +29,11 @@ use std::sync::Arc;
 use crate::store::sqlite::SqliteStore;
 use longshore_core::view::RunSummary;
 use longshore_protocol::RunId;
+use longshore_protocol::files::unless_missing;
 
 use self::index::Index;
 pub use self::index::Listing;
 pub use self::stopped_up::{StoppedUp, UpWriter};
-use crate::blobs::unless_missing;
 use crate::store::{Store as _, StoreError};
 
 /// The runs in a state directory, which need not exist.

@@ -4,11 +4,12 @@ use std::path::Path;
 use std::{fs, io};
 
 use crate::store::sqlite::SqliteStore;
+use longshore_protocol::files::unless_missing;
 use longshore_protocol::process::blocking;
 use longshore_protocol::{Epoch, RunId};
 
 use super::History;
-use crate::blobs::{link_all, unless_missing};
+use crate::blobs::link_all;
 use crate::store::batch::Batch;
 use crate::store::{Store as _, StoreError};
 

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use longshore_protocol::event::AttemptId;
+use longshore_protocol::files::unless_missing;
 use longshore_protocol::output::{Offsets, Segment};
 use longshore_protocol::process::blocking;
 use longshore_protocol::{Attempt, ExecutionId, RunId};
@@ -13,7 +14,7 @@ use longshore_wire::logs::packed::{Chunk, UnreadableLog, count, unpack};
 use tokio::io::AsyncWriteExt;
 use tokio::sync::Semaphore;
 
-use crate::blobs::{Bucket, Incoming, unless_missing};
+use crate::blobs::{Bucket, Incoming};
 use crate::store::batch::ChunkRow;
 use crate::store::{Store, StoreError};
 

@@ -8,6 +8,8 @@ use std::fs;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
+use longshore_protocol::files::unless_missing;
+
 fn path(dir: &Path, number: u32) -> PathBuf {
     dir.join(number.to_string())
 }
@@ -25,18 +27,12 @@ pub(super) fn write(dir: &Path, number: u32, id: &str, tenant: Option<&str>) -> 
 
 /// Removes a record. Does blocking I/O.
 pub(super) fn erase(dir: &Path, number: u32) -> io::Result<()> {
-    match fs::remove_file(path(dir, number)) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
+    unless_missing(fs::remove_file(path(dir, number))).map(drop)
 }
 
 /// Removes all records. Does blocking I/O.
 pub(super) fn erase_all(dir: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(dir) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
+    unless_missing(fs::remove_dir_all(dir)).map(drop)
 }
 
 /// Reads a namespace's record, and returns its tenant. Returns `Some(None)` if the namespace was never used, and `None`

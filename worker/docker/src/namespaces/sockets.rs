@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use longshore_protocol::files::unless_missing;
 use longshore_protocol::process::blocking;
 use longshore_supervisor::network::is_routed;
 use tokio::time::{Instant, sleep};
@@ -146,10 +147,8 @@ struct Counts {
 impl Counts {
     fn read(net: &Path) -> io::Result<Self> {
         let sockstat = fs::read_to_string(net.join("sockstat"))?;
-        let sockstat6 = match fs::read_to_string(net.join("sockstat6")) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(), // a kernel without IPv6
-            read => read?,
-        };
+        // A kernel without IPv6 has no such file.
+        let sockstat6 = unless_missing(fs::read_to_string(net.join("sockstat6")))?.unwrap_or_default();
         let known = |count: Option<u64>| count.ok_or_else(|| invalid("sockstat"));
         let used = known(count(&sockstat, "sockets:", "used"))?;
         let tcp = known(count(&sockstat, "TCP:", "inuse"))? + known(count(&sockstat, "TCP:", "tw"))?;

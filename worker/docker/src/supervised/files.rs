@@ -21,6 +21,7 @@ use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt};
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 
+use longshore_protocol::files::unless_missing;
 use longshore_protocol::tls::{self, pem};
 use longshore_supervisor::wire::{HOST_CA_FILE, KEY_FILE, OPERATOR_CA_FILE};
 use uuid::Uuid;
@@ -132,7 +133,7 @@ impl Files {
 
     /// Deletes the key file once the supervisor has read it, so that no command can find it. Does blocking I/O.
     pub(super) fn remove_key(&self, container: &str) -> io::Result<()> {
-        remove_if_there(&self.dir(container).join(KEY_FILE))
+        unless_missing(fs::remove_file(self.dir(container).join(KEY_FILE))).map(drop)
     }
 
     /// The directory that is mounted into a container.
@@ -153,7 +154,7 @@ impl Files {
         let dir = self.dir(container);
         let binary = dir.join("supervisor");
         // Delete any existing binary first, because a crash might have left one of another version.
-        remove_if_there(&binary)?;
+        unless_missing(fs::remove_file(&binary))?;
         if fs::hard_link(&self.binary, &binary).is_err() {
             // Write a copy instead, because the file system has no hard links, or the binary has too many.
             write_binary(BINARY, &binary, &dir.join("supervisor.new"))?;
@@ -161,7 +162,7 @@ impl Files {
         for name in self.ca_bundles {
             let original = self.containers.with_file_name(name);
             let link = dir.join(name);
-            remove_if_there(&link)?;
+            unless_missing(fs::remove_file(&link))?;
             fs::hard_link(&original, &link).or_else(|_| fs::copy(&original, &link).map(drop))?;
         }
         if let Some(key) = self.key(container) {
@@ -176,7 +177,7 @@ impl Files {
         let dir = self.dir(container);
         // Each start writes the program again, so it need not be synced.
         let program = dir.join("helper");
-        remove_if_there(&program)?;
+        unless_missing(fs::remove_file(&program))?;
         fs::write(&program, HELPER)?;
         fs::set_permissions(program, Permissions::from_mode(EXECUTABLE))?;
         self.listen(container)
@@ -193,7 +194,7 @@ impl Files {
         // and named by its descriptor.
         let dir = File::open(self.dir(container))?;
         let path = PathBuf::from(format!("/proc/self/fd/{}/{socket}", dir.as_raw_fd()));
-        remove_if_there(&path)?;
+        unless_missing(fs::remove_file(&path))?;
         let listener = UnixListener::bind(&path)?;
         fs::set_permissions(&path, Permissions::from_mode(SOCKET))?;
         listener.set_nonblocking(true)?;
@@ -202,10 +203,7 @@ impl Files {
 
     /// Removes the directory of a removed container. Does blocking I/O.
     pub(super) fn remove_dir(&self, container: &str) -> io::Result<()> {
-        match fs::remove_dir_all(self.dir(container)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => Ok(()),
-        }
+        unless_missing(fs::remove_dir_all(self.dir(container))).map(drop)
     }
 
     /// The containers' directories, by their short names. Does blocking I/O.
@@ -238,20 +236,13 @@ fn create_private(path: &Path) -> io::Result<File> {
 
 /// Writes the binary completely or not at all, even if the machine crashes.
 fn write_binary(program: &[u8], path: &Path, meanwhile: &Path) -> io::Result<()> {
-    remove_if_there(meanwhile)?;
+    unless_missing(fs::remove_file(meanwhile))?;
     let mut file = File::create_new(meanwhile)?;
     file.write_all(program)?;
     file.set_permissions(Permissions::from_mode(EXECUTABLE))?;
     file.sync_all()?;
     drop(file); // a file that is open for writing cannot be executed
     fs::rename(meanwhile, path)
-}
-
-fn remove_if_there(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
 }
 
 /// Removes the binaries of other versions. Containers that run them have their own hard links to the file.
