@@ -59,6 +59,7 @@ mod resources;
 pub mod reuse;
 pub mod runners;
 pub mod secret;
+pub mod serialize;
 pub mod snapshot;
 pub mod sources;
 pub mod tls;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use longshore_protocol::capabilities::{Capabilities, Capability};
 use longshore_protocol::features::Build;
 use longshore_protocol::job::{Delta, Source, StepSpec};
+use longshore_protocol::serialize::is_default;
 use longshore_protocol::{Blob, BlobHash, StepName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -77,7 +78,7 @@ pub struct PlannedStep {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub approval: Option<String>,
     /// Steps with a higher priority go first, among those of one tenant that wait for the same pool.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub priority: i32,
     /// How long the step may wait for a worker once it is ready, in milliseconds. `None`: no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -171,11 +172,6 @@ pub struct Concurrency {
     pub group: String,
     /// The step starts only while fewer than this many steps of the group are running.
     pub max: u32,
-}
-
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
-fn is_zero(priority: &i32) -> bool {
-    *priority == 0
 }
 
 /// What a step's container starts from.

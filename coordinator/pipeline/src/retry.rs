@@ -3,6 +3,7 @@
 use std::fmt;
 
 use longshore_protocol::Outcome;
+use longshore_protocol::serialize::is_default;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -18,7 +19,7 @@ pub struct Retry {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub on: Vec<RetryOn>,
     /// Wait before the first retry, in milliseconds. It doubles with each retry, up to an hour, ±25 %. 0: no wait.
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub backoff_ms: u64,
 }
 
@@ -52,11 +53,6 @@ enum StoredRetry {
         #[serde(default)]
         backoff_ms: u64,
     },
-}
-
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
-fn is_zero(backoff_ms: &u64) -> bool {
-    *backoff_ms == 0
 }
 
 impl From<StoredRetry> for Retry {

@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::CacheDir;
+use crate::serialize::is_default;
 
 /// The settings of a container that cannot be changed once it exists. Only steps with equal settings share a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -28,16 +29,11 @@ pub struct Shape {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub ulimits: BTreeMap<String, i64>,
     /// How many of the host's GPUs are reserved for the step.
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub gpus: u32,
     /// Whether the container's processes may gain privileges, as `sudo` does.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub sudo: bool,
-}
-
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
-fn is_zero(count: &u32) -> bool {
-    *count == 0
 }
 
 impl Shape {

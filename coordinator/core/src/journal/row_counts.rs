@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 use longshore_protocol::Outcome;
 use longshore_protocol::outcome::InfraCause;
 use longshore_protocol::reuse::ContainerUse;
+use longshore_protocol::serialize::is_default;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use super::rows::is_default;
 
 /// The category in which a data set row's result is counted. A row that was skipped because of its parent step gets the
 /// parent's verdict.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use longshore_pipeline::{ForEach, RowData, RowId};
 use longshore_protocol::features::OutputFiles;
+use longshore_protocol::serialize::is_default;
 use longshore_protocol::{BlobHash, ExecutionId, Outcome, RunId, StepName};
 use serde::{Deserialize, Serialize};
 
@@ -120,10 +121,6 @@ pub struct BeforeRestart {
     pub tried_again: bool,
     /// How many workers were lost while they ran the step.
     pub lost_workers: u32,
-}
-
-pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
 }
 
 /// A row's result before the user retried it.
