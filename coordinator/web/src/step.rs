@@ -11,7 +11,6 @@ use axum::response::{IntoResponse as _, Redirect};
 use longshore_core::journal::Millis;
 use longshore_core::view::{AttemptView, RowView, RunSummary, StepView};
 use longshore_http::ApiError;
-use longshore_protocol::features::OutputFiles;
 use longshore_protocol::{RunId, StepName};
 use longshore_service::caller::Caller;
 use longshore_service::results::Member;
@@ -107,7 +106,7 @@ pub(crate) async fn with_log(frame: &Frame<'_>, name: StepName, chosen: &Chosen)
     let summaries = Summaries::of(service, slice::from_ref(&step)).await;
     let tests = TestList::of(frame, slice::from_ref(&step)).await?;
     // The rest of the page must still render if the blob store fails.
-    let files = match files_of(&step) {
+    let files = match step.output_files() {
         Some(files) => service.list_files(files, Some(FILES_SHOWN), None).await.ok(),
         None => None,
     };
@@ -196,14 +195,10 @@ pub(crate) async fn files(
     let Query(After { cursor }) = after?;
     let found = service.run_of(&caller, run).await?;
     let (name, step) = step_of(&found, name).await?;
-    let packed = files_of(&step).ok_or(ServiceError::NotFound("output"))?;
+    let packed = step.output_files().ok_or(ServiceError::NotFound("output"))?;
     let files = service.list_files(packed, Some(FILES_PAGE), cursor.as_deref()).await?;
     let shown = json!({ "run": found.summary, "step": name, "packed": packed, "files": files });
     Ok(page("files.html", Some(&caller), &shown))
-}
-
-fn files_of(step: &StepView) -> Option<&OutputFiles> {
-    step.outputs.as_ref()?.files.as_ref()
 }
 
 /// Like [`earlier`], but for a data row. The row is looked up by its key, because its number can change when the data

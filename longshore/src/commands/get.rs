@@ -4,7 +4,6 @@ use std::path::{Component, Path, PathBuf};
 
 use longshore_core::view::{RunView, StepView};
 use longshore_pipeline::{find_name, instance_dir, select_names};
-use longshore_protocol::features::OutputFiles;
 use serde_json::json;
 
 use super::row_name::{find_row, require_one};
@@ -33,7 +32,7 @@ pub(super) async fn run(args: &GetArgs, output: Output) -> Result<u8, Failure> {
     let mut lacking = Vec::new();
     let mut others = Vec::new();
     for (step, below) in steps {
-        let Some(files) = files_of(step) else {
+        let Some(files) = step.output_files() else {
             lacking.push(without_files(step));
             continue;
         };
@@ -85,10 +84,6 @@ fn select<'a>(typed: &str, run: &'a RunView) -> Result<Vec<(&'a StepView, Option
         return exact.map(|step| vec![(step, None)]).ok_or_else(|| no_such_step(typed, run));
     }
     Ok(instances.into_iter().map(|step| (step, Some(instance_dir(step.step.as_str())))).collect())
-}
-
-fn files_of(step: &StepView) -> Option<&OutputFiles> {
-    step.outputs.as_ref()?.files.as_ref()
 }
 
 fn without_files(step: &StepView) -> String {

@@ -2,7 +2,6 @@
 //! whole run.
 
 use std::collections::BTreeMap;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 use longshore_core::view::{RebuildView, RunView, StepPhase, StepView};
@@ -132,9 +131,4 @@ fn run_line(run: &RunView, running: usize, now: u64, style: Style) -> String {
     }
     parts.push(duration(now.saturating_sub(summary.submitted_at_ms)));
     parts.join(&style.paint(Colour::Dim, " · "))
-}
-
-/// The local time, which is compared with the coordinator's timestamps. Clock skew only affects the display.
-pub(super) fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(0))
 }

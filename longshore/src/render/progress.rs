@@ -10,13 +10,14 @@ use std::time::{Duration, Instant};
 use longshore_client::feed::Update;
 use longshore_client::logs::{LogItem, LogLines};
 use longshore_core::view::{AttemptView, RunView, StepView};
+use longshore_protocol::process::wall_ms;
 use longshore_protocol::{Attempt, StepName};
 use longshore_wire::logs::event::PartialLine;
 use longshore_wire::runs::RunEvent;
 use longshore_wire::workers::Hosts;
 
 use super::format::{counted, duration, shell_quoted};
-use super::live::{Live, now_ms};
+use super::live::Live;
 use super::row_progress::RowProgress;
 use super::rows::{next_commands, rows_table};
 use super::step_output::StepOutput;
@@ -89,7 +90,8 @@ impl Progress {
             }
         }
         self.push_settled(&mut out);
-        let now = now_ms();
+        // The local time is compared with the coordinator's timestamps. Clock skew only affects the display.
+        let now = wall_ms();
         self.push_rows(now, &mut out);
         printed = printed.and(self.output.printer.flush(&mut out));
         if let (Some(live), Some(run)) = (&mut self.live, &self.run) {

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::capacity::Capacity;
 use longshore_protocol::event::{Phases, Usage};
-use longshore_protocol::features::{Outputs, TestReport};
+use longshore_protocol::features::{OutputFiles, Outputs, TestReport};
 use longshore_protocol::observed::Observed;
 use longshore_protocol::output::Offsets;
 use longshore_protocol::reuse::ContainerUse;
@@ -134,6 +134,11 @@ impl StepView {
     /// Whether the step failed by its own fault, and does not have `allow_failure`.
     pub fn fails_its_run(&self) -> bool {
         self.outcome.as_ref().is_some_and(Outcome::is_users_failure) && !self.failure_allowed
+    }
+
+    /// The files among the step's outputs, if it has any.
+    pub fn output_files(&self) -> Option<&OutputFiles> {
+        self.outputs.as_ref()?.files.as_ref()
     }
 }
 
