@@ -1,6 +1,5 @@
 //! Starts the leader's background tasks, and connects them to the writer through channels.
 
-use std::future::Future;
 use std::pin::Pin;
 
 use longshore_documents::webhooks::StoredWebhook;

@@ -1,8 +1,6 @@
 //! The data other than snapshots that stays on a Docker Engine between runs: cache directories, and built or pulled
 //! images.
 
-use std::future::Future;
-
 use longshore_protocol::features::Build;
 use longshore_protocol::{BlobHash, ImageHash};
 

@@ -1,7 +1,5 @@
 //! The Engine's interface for service containers, such as a database, that run beside a step.
 
-use std::future::Future;
-
 use longshore_protocol::features::{Probe, Service};
 
 use super::{ContainerName, EngineError};

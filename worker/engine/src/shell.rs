@@ -1,6 +1,5 @@
 //! The operations that a container Engine must provide for debug sessions (P31).
 
-use std::future::Future;
 use std::pin::Pin;
 
 use bytes::Bytes;

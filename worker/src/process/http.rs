@@ -1,6 +1,5 @@
 //! Serves a worker's `/metrics`, `/healthz` and `/readyz`.
 
-use std::future::IntoFuture as _;
 use std::sync::Arc;
 use std::time::Duration;
 
