@@ -66,14 +66,15 @@ async fn create_container(
     stack: Option<&Stack>,
 ) -> Result<Option<Created>, EngineError> {
     Box::pin(recovery::caches::prepare(&parts.api, spec)).await?;
-    let mut refusal = None;
+    // Where roots have worked before, a failure is probably a passing fault, and must not change how a step behaves.
+    let mut tries_left = if parts.supervisors.has_given_roots() { 2 } else { 1 };
     let own_root = loop {
         let is_supervised = parts.supervisors.exec_mode().await == ExecMode::Supervised;
-        let own_root = match refusal {
+        let own_root = match tries_left {
             _ if !is_supervised => Err(ContainerUse::Disabled),
             _ if !spec.wants_root && stack.is_none() => Err(ContainerUse::FilesKept),
-            Some(why) => Err(why),
-            None => may_get_root(parts, spec, image),
+            0 => Err(ContainerUse::NoLayers),
+            _ => may_get_root(parts, spec, image),
         };
         if own_root.is_err() && stack.is_some() {
             return Ok(None);
@@ -88,9 +89,12 @@ async fn create_container(
             }
             Err(error) => return Err(error),
             Ok(()) if own_root.is_err() || Box::pin(give_root(parts, spec, image, stack)).await? => break own_root,
-            Ok(()) => refusal = Some(ContainerUse::NoLayers),
+            Ok(()) => tries_left -= 1,
         }
     };
+    if tries_left == 0 {
+        parts.supervisors.note_fallback(&spec.name);
+    }
     if is_alone(spec) {
         parts.services.expect_none(&spec.name);
     }
@@ -128,7 +132,7 @@ async fn give_root(
         base_name: SnapshotId(spec.image.clone()).owner().map(|_| spec.image.clone()),
         layer: stack.map(|stack| stack.top().to_owned()),
         // A row must behave as on a host that gives no roots.
-        renames: spec.wants_root && spec.command.provided.row.is_none(),
+        renames: spec.command.provided.row.is_none(),
         is_reused: !spec.command.provided.sandbox,
         mount_points: mount_points(spec),
         user: containers::unprivileged_user(spec, image.config.as_ref()).map(str::to_owned),
@@ -136,12 +140,10 @@ async fn give_root(
     let Err(error) = parts.supervisors.give_root(spec.name.as_str(), first).await else { return Ok(true) };
     tracing::info!(container = %spec.name, %error, "cannot give a container a new root, so it gets the Engine's");
     destroy(parts, &spec.name).await?;
-    match error {
-        EngineError::Unreachable { .. } => return Err(error),
-        // The cause may be in the stack's files, and then says nothing about other containers.
-        _ if stack.is_some() && parts.supervisors.has_given_roots() => {}
-        _ => parts.supervisors.pause_roots(),
+    if matches!(error, EngineError::Unreachable { .. } | EngineError::DiskFull { .. }) {
+        return Err(error);
     }
+    parts.supervisors.note_failed_root();
     Ok(false)
 }
 

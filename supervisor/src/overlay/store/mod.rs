@@ -32,7 +32,7 @@ pub use self::holder::{Freeze, Ground};
 use crate::files;
 
 /// An ordinary image of the Engine, on which layers rest.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Base {
     /// The image's id.
     pub id: String,

@@ -12,8 +12,7 @@ use longshore_supervisor::overlay::{Inventory, LayerStore, Removal, Stack};
 
 use super::remove::Snapshots;
 use crate::api::errors::lacks_layer;
-
-const BASES: &str = "longshore-base";
+use crate::supervised::BASES;
 
 /// A stack is referred to by this prefix and the id of its top layer, as an image is by its id.
 const LAYER: &str = "longshore-layer:";

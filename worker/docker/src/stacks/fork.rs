@@ -34,8 +34,12 @@ pub(crate) async fn fork(
 
     let holder = Uuid::new_v4().simple().to_string();
     let (copy, of, has_renamed) = (holder.clone(), original(), listing.is_some_and(|listing| listing.has_renamed));
-    // This keeps the layer until it has the snapshot's name.
-    let _held = supervisors.in_mounter(move |store| store.hold_copy(copy, of, has_renamed)).await?;
+    // `_held` keeps the layer until it has the snapshot's name. The sync below also has to write what the sandbox has
+    // written, so that is done during the copy.
+    let (_held, ()) = tokio::try_join!(
+        supervisors.in_mounter(move |store| store.hold_copy(copy, of, has_renamed)),
+        supervisors.in_store(LayerStore::sync)
+    )?;
     let frozen = holder.clone();
     let stack =
         supervisors.in_store(|store| store.freeze(frozen, new_layer_id(), BOOT_ID.clone(), Freeze::Take)).await?;

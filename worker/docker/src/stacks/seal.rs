@@ -197,6 +197,7 @@ async fn clean_and_commit(
     snapshot: &SnapshotId,
     form: SnapshotForm,
 ) -> Result<Committed, EngineError> {
+    let way = parts.supervisors.why_commit(container);
     // A commit ignores sockets: if a step replaced a file by a socket, the old file would be in the snapshot.
     if parts.supervisors.supervises(container) {
         is_clean(container, parts.supervisors.clean(container).await)?;
@@ -206,7 +207,6 @@ async fn clean_and_commit(
         Box::pin(lifecycle::stop_idle(parts, container)).await?;
     }
     let committed = Box::pin(parts.snapshots.commit_files(container, inspected, snapshot, form)).await?;
-    let way = parts.supervisors.why_commit();
     let is_needed_anyway = form == SnapshotForm::Ordinary && way != SnapshotWay::CommitConfigured;
     Ok(Committed { way: if is_needed_anyway { SnapshotWay::Ordinary } else { way }, ..committed })
 }

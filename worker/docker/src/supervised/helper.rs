@@ -29,6 +29,9 @@ use crate::images::{EMPTY_IMAGE, ensure_empty_image};
 /// The volume that is the store of layers.
 pub(crate) const STORE_VOLUME: &str = "longshore-layers";
 
+/// The repository in which an image has a tag while a layer of the store rests on it.
+pub(crate) const BASES: &str = "longshore-base";
+
 /// With these capabilities a helper can read and create files of any owner, mode and type, with the overlay's
 /// `trusted.` attributes.
 const FOR_LAYERS: [&str; 7] = ["DAC_OVERRIDE", "SYS_ADMIN", "CHOWN", "FOWNER", "FSETID", "MKNOD", "SETFCAP"];
@@ -101,6 +104,15 @@ impl Helper {
 
     pub(super) fn has_worked(&self) -> bool {
         self.has_worked.load(Ordering::Relaxed)
+    }
+
+    /// Takes a failed start for a passing fault, as if the helper had worked before.
+    pub(super) async fn expect_to_work(&self) {
+        self.has_worked.store(true, Ordering::Relaxed);
+        let mut state = self.state.lock().await;
+        if matches!(*state, HelperState::Failed(_)) {
+            *state = HelperState::Interrupted;
+        }
     }
 
     /// Returns a connection to the helper, which `open` dedicates to a container or to a call.

@@ -34,7 +34,7 @@ mod start;
 mod supervisors;
 mod wrapper;
 
-pub(crate) use self::helper::STORE_VOLUME;
+pub(crate) use self::helper::{BASES, STORE_VOLUME};
 pub(crate) use self::roots::{FirstRoot, Rooted};
 pub(crate) use self::start::MOUNTED_AT;
 pub(crate) use self::supervisors::{Supervisors, volumes_of};

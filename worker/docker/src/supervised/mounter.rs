@@ -8,15 +8,17 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use futures_util::TryFutureExt as _;
 use longshore_engine::EngineError;
 use longshore_protocol::process::blocking;
 use longshore_supervisor::overlay::{IdleConnections, LayerStore, check_rights, helper};
 use parking_lot::Mutex;
 use rustix::fs::{Access as Right, access};
+use tokio::sync::OnceCell;
 
 use super::errors::broken;
 use super::files::Files;
-use super::helper::{Helper, Role, STORE_VOLUME};
+use super::helper::{BASES, Helper, Role, STORE_VOLUME};
 use super::supervisors::Supervisors;
 use crate::api::{QUESTION, errors};
 
@@ -28,6 +30,8 @@ pub(super) struct Mounter {
     /// Whether it outlives the worker's end, until [`Supervisors::close_store`].
     is_kept: AtomicBool,
     access: Mutex<(Access, IdleConnections)>,
+    /// Whether the store had layers when the mounter first failed to start.
+    had_layers: OnceCell<bool>,
 }
 
 #[derive(Clone, Default)]
@@ -118,24 +122,28 @@ impl Supervisors {
             _ => (self.find_access().await?, IdleConnections::default()),
         };
         *self.mounter.access.lock() = (access.clone(), idle.clone());
-        match idle.take() {
-            None => Ok(self.connect_store(access).await?.map(|store| idle.adopt(store))),
-            taken => Ok(taken),
-        }
+        let store = match (idle.take(), access) {
+            (Some(store), _) => return Ok(Some(store)),
+            (None, Access::Own(directory)) => Some(LayerStore::own(directory).map_err(|error| failed(&error))?),
+            (None, Access::ByMounter) if self.mounter.files.get().is_some() => self.store_by_mounter().await?,
+            (None, Access::ByMounter | Access::Unknown) => None,
+        };
+        Ok(store.map(|store| idle.adopt(store)))
     }
 
-    async fn connect_store(&self, access: Access) -> Result<Option<LayerStore>, EngineError> {
-        match access {
-            Access::Own(directory) => LayerStore::own(directory).map(Some).map_err(|error| failed(&error)),
-            Access::ByMounter if self.mounter.files.get().is_some() => {
-                match self.claim_mounter(helper::claim_store).await {
-                    // An Engine that allows no mounter has an empty store, and its steps must still run.
-                    Err(EngineError::Refused { .. }) if !self.mounter.helper.has_worked() => Ok(None),
-                    claimed => claimed.map(Some),
-                }
-            }
-            Access::ByMounter | Access::Unknown => Ok(None),
+    /// Where no mounter can run, the store is empty, and steps must still run. But a store with layers must not look
+    /// empty after a passing fault, because the coordinator would give up its snapshots.
+    async fn store_by_mounter(&self) -> Result<Option<LayerStore>, EngineError> {
+        let status = match self.claim_mounter(helper::claim_store).await {
+            Err(EngineError::Refused { status, .. }) if !self.mounter.helper.has_worked() => status,
+            claimed => return claimed.map(Some),
+        };
+        let has_layers = || self.api.list_images(BASES).map_ok(|bases| !bases.is_empty());
+        if status < 500 || self.is_hopeless() || !self.mounter.had_layers.get_or_try_init(has_layers).await? {
+            return Ok(None);
         }
+        self.mounter.helper.expect_to_work().await;
+        self.claim_mounter(helper::claim_store).await.map(Some)
     }
 
     async fn find_access(&self) -> Result<Access, EngineError> {

@@ -66,16 +66,8 @@ impl Supervisors {
         let tried = async {
             self.plan_root(&name, &mut body).await.map_err(text)?;
             Box::pin(self.create(&name, body, None, Resources::default())).await.map_err(text)?;
-            let base = Base { id: String::new(), layers: 1 };
-            let first = FirstRoot {
-                base,
-                base_name: None,
-                layer: None,
-                renames: true,
-                is_reused: false,
-                mount_points: Vec::new(),
-                user: None,
-            };
+            let base = Base { layers: 1, ..Base::default() };
+            let first = FirstRoot { base, renames: true, ..FirstRoot::default() };
             Box::pin(self.give_root(&name, first)).await.map_err(text)?;
             match self.reset_connected(&name).await.map_err(text)? {
                 Reset::Unfit { because, .. } if self.runtime().is_none() => Err(because),

@@ -1,6 +1,6 @@
 //! Gives containers roots of the worker's own (`docs/internals/decisions/roots.md`), by the [mounter](super::mounter).
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::io::Cursor;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -28,10 +28,8 @@ use crate::api::{BOOT_ID, errors};
 use crate::containers::{has_own_root, unprivileged};
 use crate::direct::directories_of_root;
 
-/// How long no container gets a root after a failure, which has cost a container. If roots have worked before, the
-/// cause was probably a passing fault.
+/// How long no container gets a root after a failure, which has cost a container, unless roots have worked before.
 const PAUSE: Duration = Duration::from_mins(10);
-const PAUSE_IF_IT_HAS_WORKED: Duration = Duration::from_secs(2);
 
 /// The pause between two syncs while a layer is written. A child step then waits only for what was written last.
 const SYNC_EVERY: Duration = Duration::from_secs(1);
@@ -47,15 +45,17 @@ pub(super) struct Roots {
 struct State {
     /// The containers that have a root of their own, by name, until they are removed.
     containers: HashMap<String, Rooted>,
+    /// The containers that have the Engine's root because they failed to get their own.
+    fallbacks: HashSet<String>,
     has_worked: bool,
     /// Whether the Engine's settings show that no trial would pass.
     is_hopeless: bool,
-    paused_until: Option<Instant>,
+    failed_at: Option<Instant>,
 }
 
 impl State {
     fn is_paused(&self) -> bool {
-        self.is_hopeless || self.paused_until.is_some_and(|until| Instant::now() < until)
+        self.is_hopeless || !self.has_worked && self.failed_at.is_some_and(|at| at.elapsed() < PAUSE)
     }
 }
 
@@ -80,6 +80,7 @@ pub(crate) struct Rooted {
 }
 
 /// The first root of a container.
+#[derive(Default)]
 pub(crate) struct FirstRoot {
     pub(crate) base: Base,
     pub(crate) base_name: Option<String>,
@@ -102,6 +103,11 @@ impl Supervisors {
         }
     }
 
+    /// Whether it is known that the mounter cannot serve this worker.
+    pub(super) fn is_hopeless(&self) -> bool {
+        self.roots.state.lock().is_hopeless || self.is_direct()
+    }
+
     /// Spares an Engine the trial, which would cost each local run a container, if its containers have a user namespace
     /// or the mounter would run under gVisor.
     pub(crate) fn note_engine(&self, info: &SystemInfo, has_gvisor_by_default: bool) {
@@ -111,12 +117,13 @@ impl Supervisors {
     }
 
     /// Why the Engine commits a container, although any kind of snapshot would do.
-    pub(crate) fn why_commit(&self) -> SnapshotWay {
+    pub(crate) fn why_commit(&self, container: &ContainerName) -> SnapshotWay {
+        let has_failed = self.roots.state.lock().fallbacks.contains(container.as_str());
         match self.may_give_roots() {
-            Ok(()) => SnapshotWay::Ordinary,
             Err(_) if self.duty().is_some_and(|duty| !duty.switches_roots) => SnapshotWay::CommitConfigured,
-            Err(_) if self.has_given_roots() => SnapshotWay::CommitAfterFailure,
-            Err(_) => SnapshotWay::CommitUnsupported,
+            _ if has_failed && self.has_given_roots() => SnapshotWay::CommitAfterFailure,
+            Ok(()) if !has_failed && !self.is_direct() => SnapshotWay::Ordinary,
+            _ => SnapshotWay::CommitUnsupported,
         }
     }
 
@@ -183,10 +190,12 @@ impl Supervisors {
         self.roots.state.lock().has_worked
     }
 
-    /// Gives no container a root for a while.
-    pub(crate) fn pause_roots(&self) {
-        let mut state = self.roots.state.lock();
-        state.paused_until = Some(Instant::now() + if state.has_worked { PAUSE_IF_IT_HAS_WORKED } else { PAUSE });
+    pub(crate) fn note_failed_root(&self) {
+        self.roots.state.lock().failed_at = Some(Instant::now());
+    }
+
+    pub(crate) fn note_fallback(&self, container: &ContainerName) {
+        self.roots.state.lock().fallbacks.insert(container.to_string());
     }
 
     /// Gives a container that was reset a root on another layer of the store, or on none.
@@ -303,6 +312,7 @@ impl Supervisors {
     /// listing of the store deletes them.
     pub(crate) async fn remove_root(&self, container: &str) -> bool {
         self.stop_syncing(container);
+        self.roots.state.lock().fallbacks.remove(container);
         let Some(Rooted { holder, .. }) = self.roots.state.lock().containers.remove(container) else { return false };
         if let Err(error) = self.in_any_store(|store| store.remove_holder(holder, true)).await {
             tracing::debug!(container, %error, "cannot delete the files of a removed container yet");

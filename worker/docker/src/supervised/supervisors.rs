@@ -213,6 +213,11 @@ impl Supervisors {
         found.ok().flatten().expect("INVARIANT: the sender lives as long as `self`, and a value was waited for")
     }
 
+    /// Whether it is known that commands run without a supervisor.
+    pub(super) fn is_direct(&self) -> bool {
+        self.way.borrow().as_ref().is_some_and(|way| *way != ExecMode::Supervised)
+    }
+
     pub(crate) fn set_way(&self, way: Option<ExecMode>) {
         self.way.send_replace(way);
     }

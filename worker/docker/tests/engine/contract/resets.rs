@@ -14,8 +14,9 @@ use longshore_test_kit::wait::poll;
 use longshore_worker_docker::DockerEngine;
 
 use crate::contract::bench::{Bench, IMAGE, create, read, tar_of};
-use crate::contract::docker_kit::{STORE, behind, holder_of, supervised};
+use crate::contract::docker_kit::{STORE, behind, by_mounter, holder_of, supervised};
 use crate::contract::host_caches::cached;
+use crate::contract::secrets::secrets;
 use crate::contract::snapshots::{SHOW_OWN_PATHS, WRITE_OWN_PATHS};
 
 const PARENT: &str = "mkdir -p /p/sub /p/empty; echo parent > /p/sub/f; ln /p/sub/f /p/link; touch /p/alone";
@@ -129,6 +130,45 @@ async fn on_docker_a_command_is_confined_and_sees_its_files_as_in_a_new_containe
     for _ in 0..3 {
         assert_eq!(bench.run_in(&container, CONFINEMENT).await.text(), of_new.text());
         assert_eq!(bench.engine.reset(&container).await.unwrap(), Reset::Ready);
+    }
+    bench.clean().await;
+}
+
+#[tokio::test]
+async fn on_docker_a_step_leaves_every_trace_and_the_next_finds_none() {
+    // `syslogd -C` makes shared memory, a semaphore and a socket.
+    const LEAVE: &str = "export LEFT=1; setsid sleep 1000 & nc -l -p 8080 & syslogd -C16
+        echo 192.0.2.1 left >> /etc/hosts; echo search left >> /etc/resolv.conf; touch /dev/shm/left /dev/mqueue/left
+        cp /run/secrets/key /dev/shm/key; head -c 100000000 /dev/zero | tail | wc -c
+        until [ -S /dev/log ] && netstat -ltn | grep -q 8080 && [ $(wc -l < /proc/sysvipc/sem) = 2 ]; do :; done";
+    const LOOK: &str = r#"
+        grep -lx 'sleep\|nc\|syslogd' /proc/[0-9]*/comm || true; cat /proc/sysvipc/*; netstat -ltn; env | sort
+        ls -A /dev /dev/shm /dev/mqueue; ls /run/secrets 2>&1 || true; cat /etc/hosts /etc/resolv.conf
+        grep -E '^(Cap|Seccomp|NoNewPrivs)' /proc/self/status; cat /proc/self/cgroup
+        cut -d' ' -f5,6 /proc/self/mountinfo | sort"#;
+    let bench = supervised().await;
+    let container = bench.resettable(bench.spec("true")).await;
+    let before = bench.run_in(&container, LOOK).await.text();
+    for is_sealed in [false, true] {
+        assert_eq!(bench.engine.reset(&container).await.unwrap(), Reset::Ready);
+        let mut command = bench.command(LEAVE);
+        command.provided.secrets = secrets();
+        command.env.push(("GIVEN".to_owned(), "1".to_owned()));
+        let left = read(bench.engine.start(&container, &command).await.unwrap()).await;
+        assert_eq!(left.code(), 0, "{left:?}");
+        let snapshot = bench.snapshot();
+        if is_sealed {
+            bench.engine.seal(&container, &snapshot, SnapshotForm::Fastest, &bench.duty.dir).await.unwrap();
+        }
+        assert_eq!(bench.engine.reset(&container).await.unwrap(), Reset::Ready);
+        if is_sealed {
+            assert!(bench.engine.switch(&container, snapshot.as_str(), SnapshotForm::Fastest, None).await.unwrap());
+        }
+        let found = bench.run_in(&container, LOOK).await;
+        assert_eq!(found.text(), before);
+        let [first, second] = [left, found].map(|ran| ran.exit.unwrap().usage.unwrap());
+        assert!(first.max_rss_bytes > 100_000_000, "{first:?}");
+        assert!(second.peak_memory_bytes.unwrap_or(0).max(second.max_rss_bytes) < 50_000_000, "{second:?}");
     }
     bench.clean().await;
 }
@@ -253,6 +293,22 @@ async fn on_docker_a_step_gets_an_ordinary_container_if_the_mounter_does_not_sta
         assert_eq!(read(bench.start(&spec).await).await.text(), "works\n");
     }
     bench.clean().await;
+}
+
+#[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
+async fn on_docker_a_store_with_layers_does_not_look_empty_while_the_mounter_does_not_start() {
+    let (maker, bench) = (supervised().await, by_mounter().await);
+    let (container, snapshot) = (maker.resettable(maker.spec("true")).await, maker.snapshot());
+    maker.engine.seal(&container, &snapshot, SnapshotForm::Fastest, &maker.duty.dir).await.unwrap();
+    bench.begun().await.exec_mode().await.unwrap();
+    let obstacle = bench.duty.dir.join("c/mount");
+    std::fs::write(&obstacle, "in the way of the mounter's directory").unwrap();
+    bench.engine.snapshot_exists(&snapshot).await.unwrap_err();
+    std::fs::remove_file(obstacle).unwrap();
+    assert!(bench.engine.snapshot_exists(&snapshot).await.unwrap());
+    bench.clean().await;
+    maker.clean().await;
 }
 
 #[tokio::test]

@@ -93,6 +93,7 @@ async fn layers_are_kept_under_runsc() {
 #[tokio::test]
 async fn a_step_on_its_own_root_has_the_usual_rights_and_mounts_under_runsc() {
     const LOOK: &str = "grep Cap /proc/self/status /proc/1/status; mount -t tmpfs x /home 2>&1 || true; ls -A / /tmp
+        unshare -U true 2>&1 && exit 1; dmesg 2>&1 | head -n 1
         cut -d' ' -f2-4 /proc/mounts | cut -d, -f1 | sort; cat /etc/hostname | wc -l; touch /volume/f /a/b/f /a/b/cache/f";
     let bench = Bench::new(under("runsc")).await;
     let image = bench.image(&[], &["/volume"]).await;
@@ -180,13 +181,16 @@ async fn a_stopped_container_keeps_its_renamed_directories() {
 }
 
 #[tokio::test]
-async fn a_row_cannot_rename_what_plain_docker_cannot() {
+async fn on_a_stack_only_a_row_cannot_rename_what_plain_docker_cannot() {
     let bench = supervised().await;
     let (parent, _) = sealed(&bench, IMAGE, WRITE, SnapshotWay::OwnLayer).await;
     let script = "before=$(stat -c %i /a/file); mv /a /c; [ $(stat -c %i /c/file) != $before ]";
     let mut row = rooted(bench.spec_on(parent.as_str(), script));
     row.command.provided.row = Some("{}".to_owned());
     assert_eq!(bench.run(&row).await.code(), 0);
+    // Its snapshot would be an ordinary image, and it could rename `/a` if it continued in its parent's container.
+    let other = bench.spec_on(parent.as_str(), &script.replace("!=", "="));
+    assert_eq!(bench.run(&other).await.code(), 0);
     bench.clean().await;
 }
 
