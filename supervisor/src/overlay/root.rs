@@ -18,7 +18,8 @@ use std::os::fd::OwnedFd;
 use std::os::unix::fs::{MetadataExt as _, fchown, symlink};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{CWD, fstat};
+use rustix::fs::{CWD, fstat, fstatvfs};
+use rustix::io::Errno;
 use rustix::mount::{MountFlags, MoveMountFlags, UnmountFlags, mount, move_mount, unmount};
 use rustix::process::{chdir, fchdir, pivot_root};
 use rustix::thread::UnshareFlags;
@@ -109,6 +110,7 @@ pub(super) fn serve(mut worker: Connection) -> io::Result<()> {
         Err(error) => return worker.reply(Err::<(), _>(error)),
     };
     let mut request = Request::Switch(order.layer);
+    let mut has_switched = false;
     loop {
         let busy = container.holder.lock()?;
         let mut released = [None, None];
@@ -128,7 +130,9 @@ pub(super) fn serve(mut worker: Connection) -> io::Result<()> {
         }
         // After an error here, the next request prepares its own root, and a listing collects the layers.
         let _ = container.holder.delete("old");
-        if order.is_reused && !matches!(request, Request::Leave) {
+        // A container whose layers have changed for its last step will probably need others for its next one too.
+        let had_switched = std::mem::replace(&mut has_switched, matches!(request, Request::Switch(_)));
+        if order.is_reused && (has_switched || !had_switched && matches!(request, Request::Reset)) {
             container.next = container.mount_next().ok();
         }
         let _ = released.iter().try_for_each(|stack| container.holder.store.collect(stack.as_ref()));
@@ -175,6 +179,11 @@ impl Container {
         // An overlay that spans file systems shows other device or inode numbers than a new container's.
         if top.dev() != disk.metadata()?.dev() {
             return Err(io::Error::other("the Engine keeps its volumes and its layers on different file systems"));
+        }
+        // A quota such as `overlay2.size` shows as a smaller disk, and would not cover our upper directory. The margin
+        // is for file systems whose size varies.
+        if fstatvfs(&root)?.f_blocks < fstatvfs(&disk)?.f_blocks / 10 * 9 {
+            return Err(io::Error::other("the Engine limits the size of its containers"));
         }
         let holder = Holder::at(&Store(STORE_AT.into()), &order.container)?;
         let _busy = holder.create(&order.ground)?;
@@ -300,8 +309,13 @@ pub(super) fn lower_layers(ours: usize, engines: usize) -> String {
 pub(super) fn mount_overlay(holder: &Holder, options: &str) -> io::Result<()> {
     chdir(&holder.directory)?;
     // `fsconfig` would need no mount point, but before Linux 6.8 it takes at most 256 bytes of layers.
-    mount("overlay", "mount", "overlay", MountFlags::empty(), CString::new(format!("{options},{OPTIONS}"))?.as_c_str())
-        .map_err(failed("mounting an overlay, which needs Linux 5.10"))
+    let options = CString::new(format!("{options},{OPTIONS}"))?;
+    match mount("overlay", "mount", "overlay", MountFlags::empty(), options.as_c_str()) {
+        Err(Errno::INVAL) => Err(failed("mounting an overlay, which needs Linux 5.10")(Errno::INVAL)),
+        // The kernel refuses all volatile overlays until a sync has reported the disk's last error.
+        Err(Errno::IO) => holder.store.sync().and(Err(failed("mounting an overlay")(Errno::IO))),
+        mounted => mounted.map_err(failed("mounting an overlay")),
+    }
 }
 
 /// Checks that this thread is in the right container, takes the store's volume away from it, and opens the mounts that
