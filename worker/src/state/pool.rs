@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::select_all;
-use longshore_engine::ContainerName;
 use longshore_engine::clock::now_ms;
+use longshore_engine::{ContainerName, Image};
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::reuse::ContainerUse;
 use parking_lot::Mutex;
@@ -51,7 +51,7 @@ impl Spare {
     }
 }
 
-fn kind_for(fork: &Fork) -> Kind {
+pub(crate) fn kind_for(fork: &Fork) -> Kind {
     match fork.kin.scope {
         Scope::Run(_) => Kind::Spare,
         Scope::Unused { .. } => Kind::Unused,
@@ -131,6 +131,10 @@ impl Row {
     pub(crate) fn kind(&self) -> Kind {
         self.waits_for.kind()
     }
+
+    fn spare(&self) -> Option<&Spare> {
+        if let WaitsFor::Sibling(spare) = &self.waits_for { Some(spare) } else { None }
+    }
 }
 
 impl Locked {
@@ -153,8 +157,6 @@ pub(crate) struct Pool {
     log: RecordLog,
     /// The waiting containers, oldest first.
     rows: Mutex<Vec<(Arc<Row>, Standing)>>,
-    /// Held from counting spares to adding one.
-    counting: Mutex<()>,
     changed: Notify,
     /// The reasons why containers could not be kept for a sibling.
     pub(crate) losses: Losses,
@@ -162,18 +164,16 @@ pub(crate) struct Pool {
 
 impl Pool {
     pub(crate) fn new(log: RecordLog) -> Self {
-        Self {
-            log,
-            rows: Mutex::default(),
-            counting: Mutex::default(),
-            changed: Notify::new(),
-            losses: Losses::default(),
-        }
+        Self { log, rows: Mutex::default(), changed: Notify::new(), losses: Losses::default() }
     }
 
     /// Adds a container to the pool. Nobody can take it until the returned lock is dropped. If the container is kept
     /// for a child step, the caller must record it on disk.
     pub(crate) fn add(&self, container: Waiting) -> Locked {
+        self.change(|rows| Self::insert(rows, container))
+    }
+
+    fn insert(rows: &mut Vec<(Arc<Row>, Standing)>, container: Waiting) -> Locked {
         let (waits_for, age_ms) = match &container {
             Waiting::Parked(parked) => {
                 (WaitsFor::ChildOf(parked.claim.clone()), now_ms().saturating_sub(parked.since_ms))
@@ -186,10 +186,8 @@ impl Pool {
         let since = now.checked_sub(Duration::from_millis(age_ms)).unwrap_or(now);
         let row = Arc::new(Row { waits_for, since, container: Arc::new(container.into()) });
         let container = Arc::clone(&row.container).try_lock_owned().expect("INVARIANT: nobody else has it yet");
-        self.change(|rows| {
-            let place = rows.partition_point(|(other, _)| other.since <= since);
-            rows.insert(place, (Arc::clone(&row), Standing::Stays));
-        });
+        let place = rows.partition_point(|(other, _)| other.since <= since);
+        rows.insert(place, (Arc::clone(&row), Standing::Stays));
         Locked { row, container }
     }
 
@@ -235,9 +233,7 @@ impl Pool {
     /// is cancel-safe.
     pub(crate) async fn take_spare(&self, fork: &Fork) -> Option<Spare> {
         loop {
-            let rank = |row: &Arc<Row>| {
-                if let WaitsFor::Sibling(spare) = &row.waits_for { spare.rank_for(fork) } else { None }
-            };
+            let rank = |row: &Arc<Row>| row.spare()?.rank_for(fork);
             let spares = self.staying(kind_for(fork));
             let best = spares.iter().filter_map(rank).min();
             let fitting = spares.into_iter().rev().filter(|row| best.is_some() && rank(row) == best);
@@ -260,10 +256,17 @@ impl Pool {
 
     /// Like [`add`](Self::add), unless the pool has `most` spares with these files and settings.
     pub(crate) fn add_spare_below(&self, spare: Spare, most: usize) -> Option<Locked> {
-        let _counting = self.counting.lock();
-        let is_alike = |row: &&Arc<Row>| matches!(&row.waits_for, WaitsFor::Sibling(it) if it.fork == spare.fork);
-        let count = self.staying(kind_for(&spare.fork)).iter().filter(is_alike).count();
-        (count < most).then(|| self.add(Waiting::Spare(Box::new(spare))))
+        self.change(|rows| {
+            let staying = rows.iter().filter(|(_, standing)| *standing == Standing::Stays);
+            let count = staying.filter(|(row, _)| row.spare().is_some_and(|it| it.fork == spare.fork)).count();
+            (count < most).then(|| Self::insert(rows, Waiting::Spare(Box::new(spare))))
+        })
+    }
+
+    /// Whether a spare container was created from this image. The Engine keeps the image of a running container.
+    pub(crate) fn has_spare_on(&self, image: &Image) -> bool {
+        let is_on = |Spare { first, .. }: &Spare| first.snapshot.0 == image.id.0 && first.kin.image == Some(image.hash);
+        self.staying(Kind::Spare).iter().any(|row| row.spare().is_some_and(is_on))
     }
 
     /// Removes the idle containers of the groups of sibling steps that `is_unneeded` selects, and waits until they are
@@ -358,12 +361,13 @@ impl Pool {
         Some(Arc::clone(row))
     }
 
-    fn change(&self, change: impl FnOnce(&mut Vec<(Arc<Row>, Standing)>)) {
+    fn change<T>(&self, change: impl FnOnce(&mut Vec<(Arc<Row>, Standing)>) -> T) -> T {
         let mut rows = self.rows.lock();
-        change(&mut rows);
+        let result = change(&mut rows);
         metrics::gauge!(PARKED).set(rows.iter().filter(|(row, _)| row.kind() == Kind::Parked).count() as f64);
         drop(rows);
         self.changed.notify_waiters();
+        result
     }
 }
 

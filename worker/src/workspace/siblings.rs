@@ -16,9 +16,9 @@ use crate::chain::Chain;
 use crate::disk::records::ParkedContainer;
 use crate::policy::{self, Kind};
 use crate::state::context::Context;
-use crate::state::fork::{Fork, Scope};
+use crate::state::fork::Fork;
 use crate::state::handle::AttemptHandle;
-use crate::state::pool::{Next, Spare, Waiting};
+use crate::state::pool::{Next, Spare, Waiting, kind_for};
 
 /// How long a step waits for a container that is being reset. This is about as long as creating a new container takes.
 const RESET_WAIT: Duration = Duration::from_millis(150);
@@ -59,7 +59,7 @@ impl Workspace {
         match fit(context, job, &spare, fork).await {
             Ok(true) => {}
             // An unused spare has the right image, so it lacks a root. It would keep its stock from being refilled.
-            Ok(false) if spare.fork.kin.scope != Scope::Run(job.run) => {
+            Ok(false) if kind_for(fork) == Kind::Unused => {
                 container::remove(context, &spare.container).await;
                 return Ok(None);
             }

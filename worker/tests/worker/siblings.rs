@@ -154,9 +154,14 @@ async fn the_steps_of_rows_take_turns_in_one_container_unless_the_engine_must_co
 }
 
 #[tokio::test]
-async fn another_tenant_run_or_network_gets_another_container() {
-    let changes: [fn(&mut Job); 3] =
-        [|job| job.run = RunId::new(), |job| job.tenant = "other".into(), |job| job.spec.network = Network::Bridge];
+async fn another_tenant_run_network_privilege_or_mount_gets_another_container() {
+    let changes: [fn(&mut Job); 5] = [
+        |job| job.run = RunId::new(),
+        |job| job.tenant = "other".into(),
+        |job| job.spec.network = Network::Bridge,
+        |job| job.spec.features.shape.sudo = true,
+        |job| job.spec.features.shape.tmpfs = [("/scratch".to_owned(), 1 << 20)].into(),
+    ];
     for change in changes {
         let mut fleet = Fleet::new().await;
         let (worker, parent) = forked(&mut fleet).await;

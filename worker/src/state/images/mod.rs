@@ -6,7 +6,7 @@ mod platforms;
 use std::fs;
 use std::path::PathBuf;
 
-use longshore_engine::{Engine, EngineError, Image};
+use longshore_engine::{Engine, EngineError, Image, ImageId};
 use longshore_protocol::dockerfile::{PlatformBase, on_this_platform};
 use longshore_protocol::job::Job;
 use longshore_protocol::process::{blocking, wall_ms};
@@ -48,11 +48,15 @@ impl<'a, E: Engine> RunImages<'a, E> {
 
     /// Finds or pulls an image. If the run has pinned the image, this returns only the pinned content.
     pub(crate) async fn get(&self, name: &str) -> Result<LocalImage, EngineError> {
-        if let Some(PinnedImage { image: hash, id: Some(id), .. }) = self.rules.pinned.get(name)
-            && let Some(image) = self.context.find_image(id).await?.filter(|image| image.hash == *hash)
-        {
-            self.context.host_caches.note_image(image.hash);
-            return Ok(LocalImage { reference: id.clone(), image });
+        if let Some(PinnedImage { image: hash, id: Some(id), .. }) = self.rules.pinned.get(name) {
+            let image = Image { id: ImageId(id.clone()), hash: *hash };
+            // A lookup takes the containerd store 5 ms, which is as much as the rest of a short step's preparation.
+            let is_in_use = self.context.pool.has_spare_on(&image);
+            let found = if is_in_use { Some(image) } else { self.context.find_image(id).await? };
+            if let Some(image) = found.filter(|image| image.hash == *hash) {
+                self.context.host_caches.note_image(image.hash);
+                return Ok(LocalImage { reference: id.clone(), image });
+            }
         }
         self.get_named(name).await
     }
