@@ -33,7 +33,8 @@
 #   setup.sh scores  what demo needs, git, and the Python packages of tests/scores
 #   setup.sh data-libraries
 #                    pandas, pyarrow, datasets, human-eval and a Jupyter kernel, for the long form of tests/scores
-#   setup.sh hosts   what demo needs, git, openssl, mke2fs, faketime, node, an image registry, and the Python packages of tests/hosts
+#   setup.sh hosts   what demo needs, git, openssl, mke2fs, faketime, strace, node, an image registry, and the Python
+#                    packages of tests/hosts
 #   setup.sh docker  what demo needs, an image registry, a newer Docker Engine, and the Python packages of tests/docker
 #   setup.sh docker-clients
 #                    Docker of Debian sid with compose and buildx, Testcontainers, harnesses, and the tests of Docker's
@@ -115,7 +116,7 @@ END
     if [ "$1" = charts ]; then echo 'have sqlite3        | sqlite3'; fi
     if [ "$1" = forge ]; then echo 'have git-lfs        | git-lfs'; fi
     if [[ $1 =~ ^(security|forge|compose)$ ]]; then echo 'have ssh            | openssh-client'; fi
-    if [ "$1" = hosts ]; then printf '%s\n' 'have faketime | faketime' 'have node | nodejs'; fi
+    if [ "$1" = hosts ]; then printf '%s\n' 'have faketime | faketime' 'have node | nodejs' 'have strace | strace'; fi
     if [ "$1" = packages ]; then echo 'have systemd-analyze| systemd'; fi
     if [ "$1" = web ]; then printf '%s\n' 'have mvn | maven' 'have javac | default-jdk-headless'; fi
     if [ "$1" = kernel ]; then printf '%s\n' 'have qemu-system-x86_64 | qemu-system-x86' 'have mke2fs | e2fsprogs'; fi

@@ -82,6 +82,7 @@ class Host:
     def __init__(self, user, disk, store, programs):
         self.user = user
         self.disk = disk
+        self.store = store
         self.worker = None
         self.is_remote = False
         self.boot_id = disk.folder / "boot_id"  # what the worker sees after a power cut

@@ -75,6 +75,14 @@ def change_one(rng):
         rng.choice(changes)()
 
 
+def rename_parents_directory(rng):
+    """Says whether that worked, because plain Docker refuses it."""
+    if directories := [it for it in tree() if has_type(it, stat.S_ISDIR)]:
+        with suppress(OSError):
+            os.rename(rng.choice(directories), ROOT + b"/renamed%d" % rng.getrandbits(32))
+            print("renamed")
+
+
 def look():
     """Every kind of snapshot keeps the lines `file`. Sockets are left out, because no later step gets them."""
     first_names = {}
@@ -100,6 +108,7 @@ if __name__ == "__main__":
     if sys.argv[1] == "change":
         os.makedirs(ROOT, exist_ok=True)
         generator = random.Random(sys.argv[2])
+        rename_parents_directory(generator)
         for _ in range(200):
             change_one(generator)
     look()

@@ -85,6 +85,7 @@ def test_a_child_sees_its_parents_files_everywhere(user, image_tar, through):
         host.start_worker("--pool", "containerd", *flags, prefix=NOT_ROOT)
         user.worker(ADMIN, "--pool", "overlay2", "--slots", "1", *flags)
         for snapshot, log in check_both_directions(user, EXACT if flags else (*EXACT, "holes")):
+            assert lines(log, "renamed")
             if flags:
                 pushed = f"{registry.host}/snapshots:{snapshot.removeprefix('longshore/').replace(':', '-')}"
                 run = ["docker", "--host", services.engine(2), "run", "--rm", "--network", "none", pushed]

@@ -1,17 +1,20 @@
 """A snapshot that is interrupted at any point gives no wrong file, damages no other image, and leaves nothing."""
 
 import json
+import re
+import shutil
 import uuid
 from functools import partial
 from pathlib import Path
 
 import pytest
 
-from tests.harness import ADMIN, BUSYBOX, TIMEOUT_S, as_root, until
+from tests.harness import ADMIN, BINARY, BUSYBOX, TIMEOUT_S, as_root, until
 from tests.harness.engines import in_store
 
 from .disks import NOT_ROOT, own_host
 from .holding_proxy import HoldingProxy, StallingProxy
+from .holding_tracer import held_at
 
 STORES = ["overlay2", "containerd"]
 CHECK = "seq 400000 | cmp - /numbers; [ ! -e /bin/yes ]"
@@ -24,9 +27,18 @@ POINTS = {
     "half unpacked": rb"GET ",  # a call to the coordinator
 }
 
+# The mounter is about to make this system call, for the first or the second time.
+CALLS = {
+    "before the first root": ("pivot_root", 1),
+    "half resolved": ("pwrite64", 2),
+    "frozen, and not left": ("pivot_root", 2),
+    "left, and not synced": ("syncfs", 1),
+    "named, and the name not synced": ("fsync", 1),
+}
 
-def pipeline(**keys):
-    parent = {"name": "parent", "cache": True, "run": f"seq 400000 >/numbers; rm /bin/yes # {uuid.uuid4()}"}
+
+def pipeline(more="", **keys):
+    parent = {"name": "parent", "cache": True, "run": f"seq 400000 >/numbers; rm /bin/yes; {more} # {uuid.uuid4()}"}
     return [parent | keys, {"from": "parent", "pool": "default", "run": CHECK}]
 
 
@@ -59,7 +71,9 @@ def check_host(user, host):
     layers = host.stored("layers")
     assert 0 < len(layers) == len(host.stacks())
     in_store("for it in layers/*/fs; do seq 400000 | cmp - $it/numbers; [ -c $it/usr/bin/yes ]; done", host.docker)
-    assert "longshore-layers" not in Path("/proc/self/mountinfo").read_text()
+    in_store("for it in layers names bases holders; do [ $(stat -c %a.%u $it) = 700.0 ]; done", host.docker)
+    for pid in ("self", (host.run_dir / "docker-3.pid").read_text().strip()):
+        assert "upperdir=next" not in Path(f"/proc/{pid}/mountinfo").read_text()
     # A transfer that has failed is repeated with ordinary layers.
     for image in host.images("longshore/cache"):
         run_with_docker(host, image, CHECK)
@@ -68,6 +82,25 @@ def check_host(user, host):
     run_with_docker(host, BUSYBOX, "[ ! -e /numbers ]; [ -e /bin/yes ]")
     host.docker("save", "--output", host.disk.folder / "saved.tar", BUSYBOX)
     assert host.sizes("numbers") == []
+
+
+def cause(fault, host):
+    if fault == "worker":
+        host.worker.kill()
+        host.worker.wait()
+    elif fault == "engine":
+        host.services("kill", "docker-3")
+        host.services("start", "docker-3")
+    elif fault == "power":
+        as_root("sync", host.disk.path / "worker/records.log")
+        host.cut_power()
+    elif fault == "disk":
+        host.disk.fill("bytes")
+    else:
+        host.docker("system", "prune", "--force")
+        # Those of a step's container and of the store's own helper are in use. Since Engine 23 this needs a filter.
+        named = ["--filter", "all=true"] if host.store == "containerd" else []
+        host.docker("volume", "prune", "--force", *named)
 
 
 @pytest.mark.sampled("store")
@@ -92,19 +125,7 @@ def test_a_fault_at_each_point(user, store, fault, layer):
             assert proxy.has_held.wait(TIMEOUT_S)
             if proxy is blobs:
                 until("a file is half written", lambda: any(0 < it < NUMBERS_BYTES for it in host.sizes("numbers")))
-            if fault == "worker":
-                host.worker.kill()
-                host.worker.wait()
-            elif fault == "engine":
-                host.services("kill", "docker-3")
-                host.services("start", "docker-3")
-            elif fault == "power":
-                as_root("sync", host.disk.path / "worker/records.log")
-                host.cut_power()
-            else:
-                host.docker("system", "prune", "--force")
-                # Those of a step's container and of the store's own helper are in use.
-                host.docker("volume", "prune", "--force")
+            cause(fault, host)
             proxy.release()
             if fault in ("worker", "power"):
                 start()
@@ -112,6 +133,49 @@ def test_a_fault_at_each_point(user, store, fault, layer):
             if fault == "worker":
                 assert len(parents_attempts(user)) == 1
         check_host(user, host)
+
+
+@pytest.mark.sampled("store")
+@pytest.mark.parametrize("store", STORES)
+@pytest.mark.parametrize("fault", ["worker", "engine", "power", "disk", "prune"])
+def test_a_fault_at_each_point_in_the_mounter(user, store, fault):
+    with own_host(user, store) as host:
+        start = partial(host.start_worker, prefix=NOT_ROOT)
+        start()
+        assert user.run(*pipeline()).outcome() == "passed"
+        for point, call in CALLS.items():
+            print(point)
+            parent, child = pipeline("mv /home /renamed" if point == "half resolved" else "")
+            with held_at(host, *call) as wait:
+                user.ok("submit", user.file(parent, child))
+                wait()
+                logged = host.worker.log.stat().st_size
+                cause(fault, host)
+            if fault == "disk":
+                until("the worker has met the full disk, or is done", lambda: has_reacted(host.worker.log, logged))  # noqa: B023
+                host.disk.free()
+            elif fault in ("worker", "power"):
+                start()
+            user.ok("watch", "last")
+        check_host(user, host)
+
+
+def has_reacted(log, offset):
+    return re.search(r"(?i)no space|finished", log.read_text()[offset:])
+
+
+def test_a_user_who_is_not_root_deletes_all_layers_with_gc(user):
+    with own_host(user) as host:
+        home = host.disk.path / "user"
+        home.mkdir()
+        home.chmod(0o777)
+        shutil.copy(user.home / user.file(*pipeline()), home)
+        variables = [f"HOME={home}", f"DOCKER_HOST={host.engine}", f"LONGSHORE_STATE={home}/state"]
+        longshore = partial(as_root, *NOT_ROOT, "env", "-iC", home, *variables, shutil.copy(BINARY, host.disk.folder))
+        longshore("run", "p.json")
+        assert host.sizes("numbers") == [NUMBERS_BYTES]
+        longshore("gc", "--keep", "0", "--keep-bytes", "0")
+        assert host.stored("layers") == host.stored("holders") == host.images("longshore-base") == []
 
 
 @pytest.mark.sampled("store")

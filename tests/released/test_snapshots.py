@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.harness import ADMIN, BINARY
+from tests.harness import ADMIN, BINARY, BUSYBOX
 from tests.hosts.disks import own_host
 from tests.hosts.test_moved_files import EXACT, check_both_directions, image_tar, two_engines  # noqa: F401
 from tests.hosts.test_own_layers import CHECK, STORES, check_saved, pipeline
@@ -50,6 +50,10 @@ def test_a_snapshot_that_the_release_has_left_on_a_host_is_a_hit_and_can_be_copi
         host.worker.wait()
 
         host.start_worker()
+        base = host.docker("inspect", "--format", "{{.Id}}", BUSYBOX).strip()
+        host.docker("rmi", BUSYBOX)
+        host.docker("image", "prune", "--force")
+        host.docker("tag", base, BUSYBOX)
         middle = child | {"name": "middle", "cache": True, "run": f"{CHECK}; touch /middle"}
         ended = user.run(parent, middle, {"from": "middle", "run": f"{CHECK}; cat /middle", "snapshot": "always"})
         assert (ended.outcome(), ended.steps["parent"]["cached"]) == ("passed", True)
