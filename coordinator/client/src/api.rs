@@ -18,12 +18,10 @@ use longshore_protocol::{Attempt, BlobHash, RunId, StepName, WorkerId};
 use longshore_wire::audit::AuditList;
 use longshore_wire::logs::LogExcerpt;
 use longshore_wire::reports::RunTests;
-use longshore_wire::retention::Garbage;
-use longshore_wire::retention::{ListedSnapshot, SnapshotList};
+use longshore_wire::retention::{Garbage, ListedSnapshot, SnapshotList};
 use longshore_wire::runs::{RepeatRequest, RetryRequest, RunList, StepList, SubmitRequest};
 use longshore_wire::secrets::{SecretInfo, SecretList};
-use longshore_wire::tokens::TokenInfo;
-use longshore_wire::tokens::{NewToken, TokenList, TokenRequest};
+use longshore_wire::tokens::{NewToken, TokenInfo, TokenList, TokenRequest};
 use longshore_wire::workers::{FleetCapabilities, Hosts, WorkerList};
 use reqwest::{Method, StatusCode};
 use serde::de::DeserializeOwned;
@@ -74,13 +72,11 @@ impl Client {
     /// Submits a resolved pipeline whose blobs are uploaded. Retries under the same id until the coordinator answers.
     pub async fn submit(&self, run: RunId, pipeline: &Pipeline) -> Result<(), ClientError> {
         let request = SubmitRequest { run: Some(run), pipeline: pipeline.clone() };
-        let body = serde_json::to_vec(&request).expect("a pipeline has string keys and no failing serializers");
         let path = request.path();
         let deadline = Instant::now() + SUBMIT_TIMEOUT;
         let mut backoff = Backoff::new(SUBMIT_BACKOFF_FIRST, SUBMIT_BACKOFF_MAX);
         loop {
-            let request = Request::new(Method::POST, path).payload(Payload::Json(body.clone()));
-            match self.send(request).await {
+            match self.send(Request::post(path).json(&request)).await {
                 Ok(_) => return Ok(()),
                 Err(error) if error.is_transient() && Instant::now() + backoff.pause() < deadline => {
                     tracing::warn!(%error, "the submit failed; retrying under the same id");
@@ -115,28 +111,27 @@ impl Client {
 
     /// Cancels a run. Does nothing if the run has already finished.
     pub async fn cancel(&self, run: RunId) -> Result<(), ClientError> {
-        self.send(Request::new(Method::POST, format!("/v1/runs/{run}/cancel"))).await.map(drop)
+        self.send(Request::post(format!("/v1/runs/{run}/cancel"))).await.map(drop)
     }
 
     /// Cancels the steps that match a name or a pattern, and returns them as they are now.
     pub async fn cancel_steps(&self, run: RunId, steps: &str) -> Result<Vec<StepView>, ClientError> {
         let path = format!("/v1/runs/{run}/steps/{}/cancel", path_segment(steps)?);
-        let StepList { steps } = read(self.send(Request::new(Method::POST, path)).await?).await?;
+        let StepList { steps } = self.fetch(Request::post(path)).await?;
         Ok(steps)
     }
 
     /// Approves the steps that match a name or a pattern, and returns those that were waiting for approval.
     pub async fn approve_steps(&self, run: RunId, steps: &str) -> Result<Vec<StepView>, ClientError> {
         let path = format!("/v1/runs/{run}/steps/{}/approve", path_segment(steps)?);
-        let StepList { steps } = read(self.send(Request::new(Method::POST, path)).await?).await?;
+        let StepList { steps } = self.fetch(Request::post(path)).await?;
         Ok(steps)
     }
 
     /// Submits the pipeline of a settled run again.
     pub async fn repeat(&self, old: RunId, new: RunId, no_cache: bool) -> Result<(), ClientError> {
-        let body = serde_json::to_vec(&RepeatRequest { run: Some(new), no_cache }).expect("an id is JSON");
-        let request = Request::new(Method::POST, format!("/v1/runs/{old}/repeat")).payload(Payload::Json(body));
-        self.send(request).await.map(drop)
+        let request = RepeatRequest { run: Some(new), no_cache };
+        self.send(Request::post(format!("/v1/runs/{old}/repeat")).json(&request)).await.map(drop)
     }
 
     /// The tests that a run's steps have reported.
@@ -157,10 +152,8 @@ impl Client {
         steps: Option<&str>,
         only: Vec<NotPassed>,
     ) -> Result<RunSummary, ClientError> {
-        let body = serde_json::to_vec(&RetryRequest { only }).expect("words have no failing serializers");
         let below = steps.map(path_segment).transpose()?.map_or_default(|steps| format!("/steps/{steps}"));
-        let request = Request::new(Method::POST, format!("/v1/runs/{run}{below}/retry")).payload(Payload::Json(body));
-        read(self.send(request).await?).await
+        self.fetch(Request::post(format!("/v1/runs/{run}{below}/retry")).json(&RetryRequest { only })).await
     }
 
     /// Streams the tar archive of a step's output files.
@@ -219,14 +212,12 @@ impl Client {
     /// Starts or stops draining a worker. Returns the worker's state a moment later.
     pub async fn drain(&self, worker: &WorkerId, draining: bool) -> Result<WorkerView, ClientError> {
         let verb = if draining { "drain" } else { "undrain" };
-        read(self.send(Request::new(Method::POST, format!("/v1/workers/{worker}/{verb}"))).await?).await
+        self.fetch(Request::post(format!("/v1/workers/{worker}/{verb}"))).await
     }
 
     /// Creates an API token.
     pub async fn add_token(&self, token: &TokenRequest) -> Result<NewToken, ClientError> {
-        let body = serde_json::to_vec(token).expect("words have no failing serializers");
-        let added = self.send(Request::new(Method::POST, "/v1/tokens").payload(Payload::Json(body))).await;
-        read(added.map_err(|error| error.or_too_old("stored tokens"))?).await
+        self.fetch(Request::post("/v1/tokens").json(token)).await.map_err(|error| error.or_too_old("stored tokens"))
     }
 
     /// Lists the stored API tokens.
@@ -237,9 +228,8 @@ impl Client {
 
     /// Replaces the fleet's policy, and returns the new policy.
     pub async fn set_policy(&self, policy: &Policy) -> Result<Policy, ClientError> {
-        let body = serde_json::to_vec(policy).expect("rules have no failing serializers");
-        let set = self.send(Request::new(Method::PUT, "/v1/policy").payload(Payload::Json(body))).await;
-        read(set.map_err(|error| error.or_too_old("policies"))?).await
+        let request = Request::new(Method::PUT, "/v1/policy").json(policy);
+        self.fetch(request).await.map_err(|error| error.or_too_old("policies"))
     }
 
     /// Returns the fleet's policy.
@@ -267,13 +257,13 @@ impl Client {
 
     /// Runs a cleanup. With `dry_run`, only reports what the cleanup would delete.
     pub async fn gc(&self, dry_run: bool) -> Result<Garbage, ClientError> {
-        read(self.send(Request::new(Method::POST, format!("/v1/gc?dry_run={dry_run}"))).await?).await
+        self.fetch(Request::post(format!("/v1/gc?dry_run={dry_run}"))).await
     }
 
     /// Pins a run so that cleanups keep it, or unpins it.
     pub async fn pin(&self, run: RunId, pinned: bool) -> Result<(), ClientError> {
         let verb = if pinned { "pin" } else { "unpin" };
-        self.send(Request::new(Method::POST, format!("/v1/runs/{run}/{verb}"))).await.map(drop)
+        self.send(Request::post(format!("/v1/runs/{run}/{verb}"))).await.map(drop)
     }
 
     /// Fails with [`ClientError::NotReady`] if the coordinator cannot take runs.
@@ -332,13 +322,14 @@ impl Client {
     }
 
     pub(crate) async fn get<T: DeserializeOwned>(&self, path: String) -> Result<T, ClientError> {
-        read(self.send(Request::get(path)).await?).await
+        self.fetch(Request::get(path)).await
     }
-}
 
-pub(crate) async fn read<T: DeserializeOwned>(response: Response) -> Result<T, ClientError> {
-    let body = response.bytes().await.map_err(|reason| ClientError::BadResponse { reason })?;
-    serde_json::from_slice(&body).map_err(|error| ClientError::BadResponse { reason: error.to_string() })
+    /// Sends a request, and parses the JSON of its successful response.
+    pub(crate) async fn fetch<T: DeserializeOwned>(&self, request: Request) -> Result<T, ClientError> {
+        let body = self.send(request).await?.bytes().await.map_err(|reason| ClientError::BadResponse { reason })?;
+        serde_json::from_slice(&body).map_err(|error| ClientError::BadResponse { reason: error.to_string() })
+    }
 }
 
 /// Encodes a user's text as one segment of a URL path. `.` and `..` need special care, because URL parsers resolve them

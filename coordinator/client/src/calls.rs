@@ -13,12 +13,12 @@ use tokio_util::io::StreamReader;
 
 use crate::api::Client;
 use crate::error::{ClientError, expect_success};
-use crate::sandboxes::post;
+use crate::transport::Request;
 
 impl Client {
     /// Sends a call. The supervisor's frames are read from the returned connection.
     pub async fn call(&self, sandbox: &str, call: &Call) -> Result<Box<dyn Socket>, ClientError> {
-        let request = post(format!("{E2B_API_PATH}/sandboxes/{sandbox}/calls"), &json!(call));
+        let request = Request::post(format!("{E2B_API_PATH}/sandboxes/{sandbox}/calls")).json(&json!(call));
         let has_input = match call {
             Call::File(_, FileAction::Mirror(request)) => request.input_bytes() > 0,
             _ => matches!(call, Call::Port(_) | Call::File(_, FileAction::Unpack { .. } | FileAction::Write { .. })),

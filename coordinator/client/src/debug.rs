@@ -5,12 +5,12 @@ use std::io;
 use futures_util::TryStreamExt as _;
 use longshore_protocol::debug::{BATCH_MAX, DebugInput, DebugOutput, DebugRequest, LineReader};
 use longshore_protocol::{ExecutionId, RunId, StepName};
-use reqwest::{Method, StatusCode};
+use reqwest::StatusCode;
 use tokio::sync::mpsc;
 
 use crate::api::{Client, path_segment};
 use crate::error::ClientError;
-use crate::transport::{Payload, Request};
+use crate::transport::Request;
 
 impl Client {
     /// Runs a debug session. Returns after the session's last output, or when `outputs` is closed.
@@ -25,7 +25,8 @@ impl Client {
         let broke_off = |error: io::Error| ClientError::SessionLost { reason: error.to_string() };
         let session = async {
             let path = format!("/v1/runs/{run}/steps/{}/debug", path_segment(step.as_str())?);
-            let opened = self.send(post(path, request)).await.map_err(|error| error.or_too_old("debug sessions"))?;
+            let open = Request::post(path).json(request);
+            let opened = self.send(open).await.map_err(|error| error.or_too_old("debug sessions"))?;
             let mut lines = LineReader::new(opened.body.map_err(io::Error::other));
             let DebugOutput::Opened { session, .. } = lines.next().await.map_err(broke_off)? else {
                 return Err(ClientError::BadResponse { reason: "it has no session id".to_owned() });
@@ -45,7 +46,7 @@ impl Client {
     async fn send_inputs(&self, session: ExecutionId, mut inputs: mpsc::Receiver<DebugInput>) -> ClientError {
         let mut batch = Vec::new();
         while !batch.is_empty() || inputs.recv_many(&mut batch, BATCH_MAX).await > 0 {
-            match self.send(post(format!("/v1/debug/{session}/input"), &batch)).await {
+            match self.send(Request::post(format!("/v1/debug/{session}/input")).json(&batch)).await {
                 Ok(_) => batch.clear(),
                 // Retry at once: the coordinator has already waited for the command to read its input.
                 Err(ClientError::Refused { status: StatusCode::TOO_MANY_REQUESTS, .. }) => {}
@@ -66,8 +67,4 @@ async fn receive(mut lines: LineReader, outputs: &mpsc::Sender<DebugOutput>) -> 
             return Ok(());
         }
     }
-}
-
-fn post(path: String, body: &impl serde::Serialize) -> Request {
-    Request::new(Method::POST, path).payload(Payload::Json(serde_json::to_vec(body).expect("plain data")))
 }

@@ -7,17 +7,15 @@ use longshore_wire::repositories::requests::{
 use longshore_wire::repositories::runners::ClearedCaches;
 use longshore_wire::repositories::trigger::Trigger;
 use reqwest::Method;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 
-use crate::api::{Client, read};
+use crate::api::Client;
 use crate::error::ClientError;
-use crate::transport::{Payload, Request};
+use crate::transport::Request;
 
 impl Client {
     /// Connects a repository.
     pub async fn add_repository(&self, request: &RepositoryRequest) -> Result<RepositoryView, ClientError> {
-        let added = self.exchange(Method::POST, "/v1/repositories".to_owned(), request).await;
+        let added = self.fetch(Request::post("/v1/repositories").json(request)).await;
         added.map_err(|error| error.or_too_old("repositories"))
     }
 
@@ -32,18 +30,18 @@ impl Client {
 
     /// Disconnects a repository.
     pub async fn remove_repository(&self, of: &RepositoryView) -> Result<RemovedRepository, ClientError> {
-        read(self.send(Request::new(Method::DELETE, path(of, ""))).await?).await
+        self.fetch(Request::new(Method::DELETE, path(of, ""))).await
     }
 
     /// Empties the warm directories and the `actions/cache` entries of a repository's jobs.
     pub async fn clear_caches(&self, of: &RepositoryView) -> Result<ClearedCaches, ClientError> {
-        let cleared = self.send(Request::new(Method::DELETE, path(of, "/caches"))).await;
-        read(cleared.map_err(|error| error.or_too_old("`repo clear-caches`"))?).await
+        let cleared = self.fetch(Request::new(Method::DELETE, path(of, "/caches"))).await;
+        cleared.map_err(|error| error.or_too_old("`repo clear-caches`"))
     }
 
     /// Sets the OAuth application with which users sign in through the repository's Git host.
     pub async fn set_sign_in(&self, of: &RepositoryView, app: &SignInRequest) -> Result<SignInSet, ClientError> {
-        self.exchange(Method::PUT, path(of, "/sign-in"), app).await
+        self.fetch(Request::new(Method::PUT, path(of, "/sign-in")).json(app)).await
     }
 
     /// Lists a repository's latest events, newest first.
@@ -58,23 +56,13 @@ impl Client {
 
     /// Starts one of a repository's pipelines manually.
     pub async fn start_event(&self, of: &RepositoryView, request: &StartRequest) -> Result<Trigger, ClientError> {
-        self.exchange(Method::POST, path(of, "/events"), request).await
+        self.fetch(Request::post(path(of, "/events")).json(request)).await
     }
 
     /// Approves a pull request's commit, and returns the events that were waiting for the approval.
     pub async fn approve(&self, of: &RepositoryView, commit: String) -> Result<Vec<Trigger>, ClientError> {
-        let approved = self.exchange(Method::POST, path(of, "/approvals"), &Approval { commit }).await;
+        let approved = self.fetch(Request::post(path(of, "/approvals")).json(&Approval { commit })).await;
         approved.map(|TriggerList { events, .. }| events)
-    }
-
-    async fn exchange<T: DeserializeOwned>(
-        &self,
-        method: Method,
-        path: String,
-        body: &impl Serialize,
-    ) -> Result<T, ClientError> {
-        let body = serde_json::to_vec(body).expect("texts have no failing serializers");
-        read(self.send(Request::new(method, path).payload(Payload::Json(body))).await?).await
     }
 }
 

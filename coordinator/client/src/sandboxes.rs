@@ -19,7 +19,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::sync::mpsc;
 use tokio_util::io::StreamReader;
 
-use crate::api::{Client, read};
+use crate::api::Client;
 use crate::error::ClientError;
 use crate::transport::{Payload, Request};
 
@@ -72,20 +72,20 @@ impl Client {
     /// Creates a sandbox. `wanted` is the request body that E2B's API defines.
     /// A repeated request with the same `key` gets the same sandbox.
     pub async fn create_sandbox(&self, wanted: &Value, key: Option<u64>) -> Result<Sandbox, ClientError> {
-        let request = post(format!("{E2B_API_PATH}/sandboxes"), wanted);
+        let request = Request::post(format!("{E2B_API_PATH}/sandboxes")).json(wanted);
         let request = key.into_iter().fold(request, |request, key| request.header(IDEMPOTENCY_KEY, key.into()));
-        read(self.send(request).await?).await
+        self.fetch(request).await
     }
 
     /// Makes a sandbox run for at least this long from now, even if it is paused.
     pub async fn resume_sandbox(&self, id: &str, seconds: u64) -> Result<Sandbox, ClientError> {
-        let request = post(format!("{E2B_API_PATH}/sandboxes/{id}/connect"), &json!({ "timeout": seconds }));
-        read(self.send(request).await?).await
+        let path = format!("{E2B_API_PATH}/sandboxes/{id}/connect");
+        self.fetch(Request::post(path).json(&json!({ "timeout": seconds }))).await
     }
 
     /// Pauses a sandbox.
     pub async fn pause_sandbox(&self, id: &str) -> Result<(), ClientError> {
-        self.send(post(format!("{E2B_API_PATH}/sandboxes/{id}/pause"), &json!({}))).await.map(drop)
+        self.send(Request::post(format!("{E2B_API_PATH}/sandboxes/{id}/pause")).json(&json!({}))).await.map(drop)
     }
 
     /// Uploads the tar of a project under `name`, unless the coordinator has it.
@@ -128,9 +128,9 @@ impl Client {
         count: u32,
         seconds: u64,
     ) -> Result<Vec<Result<Sandbox, String>>, ClientError> {
-        let request =
-            post(format!("{E2B_API_PATH}/sandboxes/{id}/fork"), &json!({ "count": count, "timeout": seconds }));
-        let forks: Vec<Value> = read(self.send(request).await?).await?;
+        let request = Request::post(format!("{E2B_API_PATH}/sandboxes/{id}/fork"))
+            .json(&json!({ "count": count, "timeout": seconds }));
+        let forks: Vec<Value> = self.fetch(request).await?;
         let fork = |fork: Value| Sandbox::deserialize(&fork["sandbox"]).map_err(|_| text(&fork["error"]["message"]));
         Ok(forks.into_iter().map(fork).collect())
     }
@@ -148,7 +148,7 @@ impl Client {
         file: tokio::fs::File,
         bytes: u64,
     ) -> Result<(), ClientError> {
-        let request = Request::new(Method::POST, files(path)).payload(Payload::File(file, bytes));
+        let request = Request::post(files(path)).payload(Payload::File(file, bytes));
         self.send(sandbox.inside(request)).await.map(drop)
     }
 
@@ -217,8 +217,8 @@ impl Client {
 
     async fn tell(&self, sandbox: &Sandbox, name: &str, pid: &Value, mut message: Value) -> Result<(), ClientError> {
         message["process"] = json!({ "pid": pid });
-        let request = post(format!("{E2B_SANDBOX_PATH}/process.Process/{name}"), &message);
-        read::<Value>(self.send(sandbox.inside(request)).await?).await.map(drop)
+        let request = Request::post(format!("{E2B_SANDBOX_PATH}/process.Process/{name}")).json(&message);
+        self.fetch::<Value>(sandbox.inside(request)).await.map(drop)
     }
 }
 
@@ -246,7 +246,7 @@ fn start(exec: &Exec) -> Request {
     let pty = exec.terminal.as_ref().map(|terminal| pty(terminal.size));
     let message = json!({ "process": process, "stdin": true, "pty": pty, "unlimitedOutput": true }).to_string();
     let length = u32::try_from(message.len()).unwrap_or(u32::MAX).to_be_bytes();
-    let request = Request::new(Method::POST, format!("{E2B_SANDBOX_PATH}/process.Process/Start"))
+    let request = Request::post(format!("{E2B_SANDBOX_PATH}/process.Process/Start"))
         .header(CONTENT_TYPE, HeaderValue::from_static("application/connect+json"))
         .payload(Payload::Bytes([&[0], &length[..], message.as_bytes()].concat()));
     // Send the user name as Basic authentication. The request also gets a second `Authorization` header with the API
@@ -295,10 +295,6 @@ fn pty(size: TerminalSize) -> Value {
 
 fn files(path: &str) -> String {
     format!("{E2B_SANDBOX_PATH}/files?path={}", percent_encoded(path))
-}
-
-pub(crate) fn post(path: String, body: &Value) -> Request {
-    Request::new(Method::POST, path).payload(Payload::Json(body.to_string().into()))
 }
 
 fn text(value: &Value) -> String {

@@ -12,6 +12,7 @@ use longshore_protocol::secret::SecretValue;
 use longshore_wire::transport::answer_timeout;
 use reqwest::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Body, Method, StatusCode, Upgraded, Url};
+use serde::Serialize;
 use tokio::fs::File;
 use tokio_util::io::ReaderStream;
 use tower::util::BoxCloneSyncService;
@@ -96,6 +97,10 @@ impl Request {
         Self::new(Method::GET, path)
     }
 
+    pub(crate) fn post(path: impl Into<String>) -> Self {
+        Self::new(Method::POST, path)
+    }
+
     #[must_use]
     pub(crate) fn header(mut self, name: HeaderName, value: HeaderValue) -> Self {
         self.headers.push((name, value));
@@ -106,6 +111,12 @@ impl Request {
     pub(crate) fn payload(mut self, payload: Payload) -> Self {
         self.payload = payload;
         self
+    }
+
+    #[must_use]
+    pub(crate) fn json(self, body: &impl Serialize) -> Self {
+        let json = serde_json::to_vec(body).expect("our types have string keys and no failing serializers");
+        self.payload(Payload::Json(json))
     }
 }
 

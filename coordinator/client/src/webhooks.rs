@@ -3,15 +3,14 @@
 use longshore_wire::webhooks::{Delivery, DeliveryList, NewWebhook, Webhook, WebhookList, WebhookRequest};
 use reqwest::Method;
 
-use crate::api::{Client, path_segment, read};
+use crate::api::{Client, path_segment};
 use crate::error::ClientError;
-use crate::transport::{Payload, Request};
+use crate::transport::Request;
 
 impl Client {
     /// Adds a webhook.
     pub async fn add_webhook(&self, webhook: &WebhookRequest) -> Result<NewWebhook, ClientError> {
-        let body = serde_json::to_vec(webhook).expect("words have no failing serializers");
-        read(self.send(Request::new(Method::POST, "/v1/webhooks").payload(Payload::Json(body))).await?).await
+        self.fetch(Request::post("/v1/webhooks").json(webhook)).await
     }
 
     /// Lists the webhooks.
