@@ -5,7 +5,7 @@ use longshore_wire::audit::AuditEntry;
 use crate::cli::{AuditArgs, Output};
 use crate::failure::Failure;
 use crate::render::format::local_time;
-use crate::render::table::{Align, Table};
+use crate::render::table::Table;
 use crate::render::{json, screen};
 use crate::runs;
 
@@ -31,7 +31,7 @@ pub(super) async fn run(args: &AuditArgs, output: Output) -> Result<u8, Failure>
 }
 
 fn table(entries: Vec<AuditEntry>) -> String {
-    let mut table = Table::new(["time", "who", "tenant", "action", "subject"].map(|title| (title, Align::Left)));
+    let mut table = Table::new(["time", "who", "tenant", "action", "subject"]);
     for AuditEntry { at_ms, who, tenant, action, run, mut subject, .. } in entries {
         if let Some((end, _)) = subject.char_indices().nth(SUBJECT_CHARS_MAX) {
             subject.replace_range(end.., "…");

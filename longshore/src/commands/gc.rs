@@ -9,7 +9,7 @@ use crate::embedded::retention::{Cleanup, Collected, Scope};
 use crate::failure::Failure;
 use crate::render::format::{bytes, counted, local_time};
 use crate::render::style::Style;
-use crate::render::table::{Align, Table};
+use crate::render::table::Table;
 use crate::render::{json, screen};
 use crate::runs::Runs;
 
@@ -49,8 +49,7 @@ pub(super) async fn run(args: &GcArgs, output: Output) -> Result<u8, Failure> {
 }
 
 fn text(Collected { garbage, caches, built_images, interrupted, .. }: &Collected, verb: &str) -> String {
-    let mut table =
-        Table::new([("run", Align::Left), ("name", Align::Left), ("submitted", Align::Left), ("cleanup", Align::Left)]);
+    let mut table = Table::new(["run", "name", "submitted", "cleanup"]);
     let runs: Vec<_> =
         garbage.runs.iter().map(|run| (run, verb)).chain(garbage.pinned.iter().map(|run| (run, "pinned"))).collect();
     for (run, what) in &runs {

@@ -9,7 +9,7 @@ use crate::failure::Failure;
 use crate::render::format::{ago, duration, local_time};
 use crate::render::steps::printable_cell;
 use crate::render::style::Style;
-use crate::render::table::{Align, Table};
+use crate::render::table::Table;
 use crate::render::{json, screen};
 use crate::runs::{self, Runs};
 
@@ -64,16 +64,10 @@ async fn filter(args: &LsArgs) -> Result<RunFilter, Failure> {
 /// Scripts cut this table into columns, so only a terminal gets short ids, relative times and commits.
 fn table(listed: &[RunSummary], style: Style) -> String {
     let has_commits = style.is_terminal && listed.iter().any(|run| run.labels.contains_key(COMMIT));
-    let usual = [
-        ("run", Align::Left),
-        ("name", Align::Left),
-        ("outcome", Align::Left),
-        ("steps", Align::Right),
-        ("submitted", Align::Left),
-        ("duration", Align::Right),
-    ];
-    let of_commits = [("branch", Align::Left), ("commit", Align::Left)].into_iter().filter(|_| has_commits);
-    let mut table = Table::new(usual.into_iter().chain(of_commits));
+    let mut table = Table::new(["run", "name", "outcome"]).right(["steps"]).left(["submitted"]).right(["duration"]);
+    if has_commits {
+        table = table.left(["branch", "commit"]);
+    }
     for run in listed {
         let label = |key, chars_max| printable_cell(run.labels.get(key).map_or("", String::as_str), chars_max);
         let mut cells = vec![

@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::cli::{Output, SecretArgs, SecretCommand};
 use crate::failure::Failure;
 use crate::render::format::local_time;
-use crate::render::table::{Align, Table};
+use crate::render::table::Table;
 use crate::render::{json, screen};
 use crate::runs;
 use crate::secrets::input;
@@ -55,8 +55,7 @@ fn list(secrets: &[SecretInfo], output: Output) -> String {
         Output::Text if secrets.is_empty() => "no secrets yet; set one with `longshore secret set NAME`\n".to_owned(),
         Output::Text => {
             let columns = if secrets.iter().any(|secret| secret.only.is_some()) { 3 } else { 2 };
-            let mut table =
-                Table::new(["secret", "set", "only for"].map(|it| (it, Align::Left)).into_iter().take(columns));
+            let mut table = Table::new(["secret", "set", "only for"].into_iter().take(columns));
             for SecretInfo { name, set_at_ms, only } in secrets {
                 let only = only.as_ref().map_or_default(ToString::to_string);
                 table.row(&[name.clone(), local_time(*set_at_ms), only][..columns]);

@@ -15,7 +15,7 @@ use crate::render::rows::{containers_table, next_commands, rows_table};
 use crate::render::sanitize::printable;
 use crate::render::steps::{failed_steps, failure, has_log, rebuild_reason, steps_table};
 use crate::render::style::{Colour, Style};
-use crate::render::table::{Align, Table};
+use crate::render::table::Table;
 use crate::render::{json, screen};
 use crate::runs;
 
@@ -122,23 +122,18 @@ fn attempt_line(attempt: &AttemptView, hosts: &Hosts) -> String {
 
 /// Formats a table of the steps' output files and output values. Long values are truncated.
 fn outputs_table(run: &RunView) -> String {
-    let mut rows = Vec::new();
+    let mut table = Table::new(["step", "outputs"]);
     for (step, outputs) in run.steps.iter().filter_map(|step| Some((&step.step, step.outputs.as_ref()?))) {
         let files = outputs
             .files
             .iter()
             .map(|files| format!("{}, {} packed", counted(files.files, "file"), bytes(files.bytes)));
         let values = outputs.values.iter().map(|(key, value)| printable(&format!("{key}={}", beginning(value))));
-        rows.extend(files.chain(values).map(|text| [step.to_string(), text]));
+        for text in files.chain(values) {
+            table.row([step.to_string(), text]);
+        }
     }
-    if rows.is_empty() {
-        return String::new();
-    }
-    let mut table = Table::new([("step", Align::Left), ("outputs", Align::Left)]);
-    for row in rows {
-        table.row(row);
-    }
-    format!("\n{}", table.render())
+    table.section()
 }
 
 fn beginning(value: &str) -> String {
@@ -149,29 +144,19 @@ fn beginning(value: &str) -> String {
 /// A table of the resource limits that each step's last attempt hit, and the network hosts that it tried to reach.
 fn observed_table(run: &RunView) -> String {
     let observed = run.steps.iter().filter_map(|step| Some((&step.step, step.attempts.last()?.observed.as_ref()?)));
-    let lists: Vec<_> = observed.flat_map(|(step, it)| it.lists().into_iter().map(move |list| (step, list))).collect();
-    let mut table = Table::new([("step", Align::Left), ("", Align::Left), ("", Align::Left)]);
-    for (step, (what, list)) in &lists {
-        table.row([step.to_string(), (*what).to_owned(), list.join(", ")]);
+    let lists = observed.flat_map(|(step, it)| it.lists().into_iter().map(move |list| (step, list)));
+    let mut table = Table::new(["step", "", ""]);
+    for (step, (what, list)) in lists {
+        table.row([step.to_string(), what.to_owned(), list.join(", ")]);
     }
-    if lists.is_empty() { String::new() } else { format!("\n{}", table.render()) }
+    table.section()
 }
 
 /// Formats a table of each step's CPU time and memory use. Only steps whose usage the supervisor measured are listed.
 fn usage_table(run: &RunView) -> String {
-    let used: Vec<_> = (run.steps.iter())
-        .filter_map(|step| Some((&step.step, step.attempts.iter().rev().find_map(|attempt| attempt.usage)?)))
-        .collect();
-    if used.is_empty() {
-        return String::new();
-    }
-    let mut table = Table::new([
-        ("step", Align::Left),
-        ("user", Align::Right),
-        ("system", Align::Right),
-        ("peak memory", Align::Right),
-        ("largest process", Align::Right),
-    ]);
+    let used = (run.steps.iter())
+        .filter_map(|step| Some((&step.step, step.attempts.iter().rev().find_map(|attempt| attempt.usage)?)));
+    let mut table = Table::new(["step"]).right(["user", "system", "peak memory", "largest process"]);
     for (step, usage) in used {
         let user = duration(usage.user_ms);
         let system = duration(usage.system_ms);
@@ -183,7 +168,7 @@ fn usage_table(run: &RunView) -> String {
             bytes(usage.max_rss_bytes),
         ]);
     }
-    format!("\n{}", table.render())
+    table.section()
 }
 
 #[cfg(test)]

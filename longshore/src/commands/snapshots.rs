@@ -10,7 +10,7 @@ use crate::embedded::retention;
 use crate::failure::Failure;
 use crate::render::format::{bytes, counted};
 use crate::render::style::Style;
-use crate::render::table::{Align, Table};
+use crate::render::table::Table;
 use crate::render::{json, screen};
 use crate::runs::Runs;
 
@@ -31,14 +31,7 @@ pub(super) async fn run(args: &SnapshotsArgs, output: Output) -> Result<u8, Fail
 }
 
 fn table(snapshots: &[ListedSnapshot], hosts: &Hosts, style: Style) -> String {
-    let mut table = Table::new([
-        ("last run", Align::Left),
-        ("step", Align::Left),
-        ("size", Align::Right),
-        ("state", Align::Left),
-        ("on", Align::Left),
-        ("image", Align::Left),
-    ]);
+    let mut table = Table::new(["last run", "step"]).right(["size"]).left(["state", "on", "image"]);
     for ListedSnapshot { view, kept_by } in snapshots {
         let kept = kept_by.as_ref();
         let state = match (view.needed, view.snapshot.is_cached()) {

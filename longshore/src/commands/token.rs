@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::cli::{Output, TokenArgs, TokenCommand};
 use crate::failure::Failure;
 use crate::render::format::local_time;
-use crate::render::table::{Align, Table};
+use crate::render::table::Table;
 use crate::render::{json, screen};
 use crate::runs;
 
@@ -61,8 +61,7 @@ fn list(tokens: &[TokenInfo], output: Output) -> String {
         Output::Json => tokens.iter().map(|token| json::line("token", token)).collect(),
         Output::Text if tokens.is_empty() => "no tokens yet; add one with `longshore token add NAME`\n".to_owned(),
         Output::Text => {
-            let mut table =
-                Table::new(["id", "name", "tenant", "scopes", "added", "expires"].map(|title| (title, Align::Left)));
+            let mut table = Table::new(["id", "name", "tenant", "scopes", "added", "expires"]);
             for token in tokens {
                 let id = token.id.clone();
                 let name = token.name.clone();

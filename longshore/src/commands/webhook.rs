@@ -9,7 +9,7 @@ use crate::cli::{Output, WebhookArgs, WebhookCommand};
 use crate::failure::Failure;
 use crate::render::format::local_time;
 use crate::render::sanitize::printable;
-use crate::render::table::{Align, Table};
+use crate::render::table::Table;
 use crate::render::{json, screen};
 use crate::runs;
 
@@ -50,7 +50,7 @@ async fn table(client: &Client) -> Result<String, Failure> {
     if webhooks.is_empty() {
         return Ok("no webhooks yet; add one with `longshore webhook add URL --slack`\n".to_owned());
     }
-    let mut table = Table::new(["id", "host", "events", "tenant", "last delivery"].map(|title| (title, Align::Left)));
+    let mut table = Table::new(["id", "host", "events", "tenant", "last delivery"]);
     for webhook in webhooks {
         // The rest of a chat's URL is a secret.
         let host = Url::parse(&webhook.url).ok().and_then(|url| url.host_str().map(str::to_owned)).unwrap_or_default();

@@ -6,7 +6,7 @@ use crate::cli::{Output, WorkersArgs};
 use crate::failure::Failure;
 use crate::render::format::{bytes, counted};
 use crate::render::style::{Colour, Style};
-use crate::render::table::{Align, Table};
+use crate::render::table::Table;
 use crate::render::{json, screen};
 use crate::runs;
 
@@ -22,17 +22,9 @@ pub(super) async fn run(args: &WorkersArgs, output: Output) -> Result<u8, Failur
 }
 
 fn table(workers: &[WorkerView], style: Style) -> String {
-    let mut table = Table::new([
-        ("worker", Align::Left),
-        ("host", Align::Left),
-        ("pool", Align::Left),
-        ("state", Align::Left),
-        ("free", Align::Right),
-        ("snapshots", Align::Right),
-        ("parked", Align::Right),
-        ("disk free", Align::Right),
-        ("version", Align::Left),
-    ]);
+    let mut table = Table::new(["worker", "host", "pool", "state"])
+        .right(["free", "snapshots", "parked", "disk free"])
+        .left(["version"]);
     for worker in workers {
         let state = if worker.alive && worker.token_refused {
             style.paint(Colour::Red, "token refused")

@@ -9,7 +9,7 @@ use longshore_wire::format::rate_range;
 use super::format::{counted_rows, number, percent};
 use super::sanitize::printable;
 use super::style::{Colour, Style, mark};
-use super::table::{Align, Table};
+use super::table::Table;
 
 /// The verdicts, in the order in which they are shown.
 pub(super) const VERDICTS: [Verdict; 6] =
@@ -69,9 +69,6 @@ pub(super) fn totals(step: &StepView, rows: &RowsView, style: Style) -> Option<S
 /// Formats a table with each step's row counts, and the reason for any step that did not pass. The text is empty if the
 /// run has no data rows.
 pub(crate) fn rows_table(run: &RunView, style: Style) -> String {
-    if members(run).next().is_none() {
-        return String::new();
-    }
     let is_shown = |verdict: &Verdict| *verdict <= Verdict::Infra || has_rows(run, &[*verdict]);
     let verdicts: Vec<Verdict> = VERDICTS.into_iter().filter(is_shown).collect();
     let has_cached = members(run).any(|(_, rows)| rows.counts.cached > 0);
@@ -80,7 +77,7 @@ pub(crate) fn rows_table(run: &RunView, style: Style) -> String {
     let heads = heads.chain(is_going.then_some("left")).chain(has_cached.then_some("cached")).chain(["pass rate"]);
     let has_missing = has_rows(run, &[Verdict::Infra, Verdict::Unscored]);
     let heads = heads.chain(has_missing.then_some(POSSIBLE_RATE));
-    let mut table = Table::new([("step", Align::Left)].into_iter().chain(heads.map(|head| (head, Align::Right))));
+    let mut table = Table::new(["step"]).right(heads);
     for (step, rows) in members(run) {
         let mut cells = vec![step.step.to_string(), rows.total.map_or_default(number)];
         cells.extend(verdicts.iter().map(|verdict| cell(*verdict, count(step, rows, *verdict), style)));
@@ -92,7 +89,7 @@ pub(crate) fn rows_table(run: &RunView, style: Style) -> String {
         cells.extend(has_missing.then(|| rate_range(rows.counts.rate_range()).unwrap_or_default()));
         table.row(cells);
     }
-    let mut text = format!("\n{}", table.render());
+    let mut text = table.section();
     for (step, _) in members(run) {
         if let Some(outcome @ (Outcome::Error { reason } | Outcome::Infra { reason, .. })) = &step.outcome {
             let (mark, colour) = mark(outcome);
@@ -109,16 +106,14 @@ pub(super) fn cell(verdict: Verdict, count: u64, style: Style) -> String {
 
 /// How many rows of each step reused a container, and why the others did not.
 pub(crate) fn containers_table(run: &RunView) -> String {
-    let mut table = Table::new([("step", Align::Left), ("rows", Align::Right), ("container", Align::Left)]);
-    let mut is_empty = true;
+    let mut table = Table::new(["step"]).right(["rows"]).left(["container"]);
     for (step, rows) in members(run) {
         for (origin, count) in &rows.counts.containers {
             let text = origin.why_new().map_or_else(|| "reused".to_owned(), |why| format!("new: {why}"));
             table.row([step.step.to_string(), number(*count), text]);
-            is_empty = false;
         }
     }
-    if is_empty { String::new() } else { format!("\n{}", table.render()) }
+    table.section()
 }
 
 /// Suggests commands to run next.

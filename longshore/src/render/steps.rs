@@ -10,7 +10,7 @@ use super::format::{duration, outcome_text};
 use super::rows::totals;
 use super::sanitize::{printable, visible};
 use super::style::{Colour, Style, mark, short_outcome};
-use super::table::{Align, Table};
+use super::table::Table;
 
 /// How many lines from the end of a failed step's log are shown in the final report. This is about the length of a
 /// compiler error.
@@ -22,13 +22,7 @@ const TAILS_MAX: usize = 3;
 
 /// Formats a table with each step's name, outcome, attempts, worker and duration.
 pub(crate) fn steps_table(run: &RunView, hosts: &Hosts, style: Style) -> String {
-    let mut table = Table::new([
-        ("step", Align::Left),
-        ("outcome", Align::Left),
-        ("attempts", Align::Right),
-        ("worker", Align::Left),
-        ("duration", Align::Right),
-    ]);
+    let mut table = Table::new(["step", "outcome"]).right(["attempts"]).left(["worker"]).right(["duration"]);
     for step in &run.steps {
         let outcome = match &step.outcome {
             Some(outcome) if step.failure_allowed => {

@@ -14,7 +14,7 @@ use super::rows::{POSSIBLE_RATE, VERDICTS, cell, paint};
 use super::sanitize::sanitize;
 use super::steps::printable_cell;
 use super::style::{Colour, Style};
-use super::table::{Align, Table};
+use super::table::Table;
 
 /// How many failed, slow or flaky rows are named. `--output json` and `--format` have more.
 pub(crate) const NAMED_MAX: u8 = 5;
@@ -103,8 +103,7 @@ fn scores_table(head: &str, lines: &[Line<'_>], means: &[&str], style: Style) ->
     let mut heads: Vec<String> = words.map(str::to_owned).collect();
     heads.extend(ks.iter().map(|k| format!("pass@{k}")));
     heads.extend(means.iter().map(|name| format!("mean {}", printable_cell(name, NAME_CHARS_MAX))));
-    let heads = heads.iter().map(|head| (head.as_str(), Align::Right));
-    let mut table = Table::new([(head, Align::Left)].into_iter().chain(heads));
+    let mut table = Table::new([head]).right(heads.iter().map(String::as_str));
     for Line { name, scores: Scores { counts, pass_rate, pass_at_k, means: values, .. }, left } in lines {
         let mut cells = vec![name.clone(), number(counts.total() + left)];
         cells.extend(verdicts.iter().map(|verdict| cell(*verdict, count(counts, *verdict), style)));
@@ -143,8 +142,7 @@ fn means_table(scores: &Scores) -> String {
     if scores.means.is_empty() {
         return String::new();
     }
-    let heads = ["mean", "min", "max", "rows"].map(|head| (head, Align::Right));
-    let mut table = Table::new([("value", Align::Left)].into_iter().chain(heads));
+    let mut table = Table::new(["value"]).right(["mean", "min", "max", "rows"]);
     for (name, it) in &scores.means {
         let name = printable_cell(name, NAME_CHARS_MAX);
         table.row([name, decimal(it.mean), decimal(it.min), decimal(it.max), number(it.count)]);
@@ -217,7 +215,7 @@ fn rows_list(title: &str, all: u64, rows: impl Iterator<Item = (String, String)>
         return String::new();
     }
     let more = all.saturating_sub(rows.len() as u64);
-    let mut table = Table::new([(title, Align::Left), ("", Align::Left)]);
+    let mut table = Table::new([title, ""]);
     for (label, text) in rows {
         table.row([format!("  {label}"), text]);
     }

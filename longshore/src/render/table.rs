@@ -3,7 +3,7 @@
 use unicode_width::UnicodeWidthStr;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Align {
+enum Align {
     Left,
     Right,
 }
@@ -19,10 +19,25 @@ pub(crate) struct Table {
 const GAP: &str = "  ";
 
 impl Table {
-    /// A table with its heading.
-    pub(crate) fn new<'a>(heads: impl IntoIterator<Item = (&'a str, Align)>) -> Self {
-        let (heads, columns) = heads.into_iter().map(|(head, align)| (head.to_owned(), align)).unzip();
-        Self { columns, rows: vec![heads] }
+    /// A table with the headings of its first columns, which are aligned left.
+    pub(crate) fn new<'a>(heads: impl IntoIterator<Item = &'a str>) -> Self {
+        Self { columns: Vec::new(), rows: vec![Vec::new()] }.left(heads)
+    }
+
+    /// Appends columns that are aligned left. Call this before adding a row.
+    pub(crate) fn left<'a>(self, heads: impl IntoIterator<Item = &'a str>) -> Self {
+        self.with_columns(heads, Align::Left)
+    }
+
+    /// Appends columns that are aligned right. Call this before adding a row.
+    pub(crate) fn right<'a>(self, heads: impl IntoIterator<Item = &'a str>) -> Self {
+        self.with_columns(heads, Align::Right)
+    }
+
+    fn with_columns<'a>(mut self, heads: impl IntoIterator<Item = &'a str>, align: Align) -> Self {
+        self.rows[0].extend(heads.into_iter().map(str::to_owned));
+        self.columns.resize(self.rows[0].len(), align);
+        self
     }
 
     /// Adds a row with a cell for each column.
@@ -30,6 +45,11 @@ impl Table {
         let cells = cells.into();
         debug_assert_eq!(cells.len(), self.columns.len());
         self.rows.push(cells);
+    }
+
+    /// The table after a blank line, or nothing if no row was added.
+    pub(crate) fn section(&self) -> String {
+        if self.rows.len() > 1 { format!("\n{}", self.render()) } else { String::new() }
     }
 
     /// The table as lines, without trailing spaces.
@@ -75,7 +95,7 @@ mod tests {
 
     #[test]
     fn colours_do_not_shift_columns() {
-        let mut table = Table::new([("step", Align::Left), ("n", Align::Right), ("worker", Align::Left)]);
+        let mut table = Table::new(["step"]).right(["n"]).left(["worker"]);
         table.row(["\x1b[31mbuild\x1b[0m".to_owned(), "1".to_owned(), "east".to_owned()]);
         table.row(["a".to_owned(), "100".to_owned(), String::new()]);
         assert_eq!(table.render(), "step     n  worker\n\x1b[31mbuild\x1b[0m    1  east\na      100\n");
@@ -83,7 +103,7 @@ mod tests {
 
     #[test]
     fn columns_are_aligned_in_every_language() {
-        let mut table = Table::new([("step", Align::Left), ("n", Align::Right)]);
+        let mut table = Table::new(["step"]).right(["n"]);
         for name in ["Тесты", "構築", "x\u{302}y", "🚀 go"] {
             table.row([name.to_owned(), "1".to_owned()]);
         }

@@ -10,7 +10,7 @@ use longshore_wire::repositories::{ForgeKind, PIPELINES_DIR, Repository};
 
 use crate::render::format::{counted, local_time};
 use crate::render::sanitize::printable;
-use crate::render::table::{Align, Table};
+use crate::render::table::Table;
 
 pub(super) fn added(view: &RepositoryView) -> String {
     let Repository { name, tenant, forge, .. } = &view.repository;
@@ -34,7 +34,7 @@ pub(super) fn list(all: &[RepositoryView]) -> String {
     if all.is_empty() {
         return "no repositories yet; connect one with `longshore repo add URL`\n".to_owned();
     }
-    let mut table = Table::new(["repository", "tenant", "Git host", "seen by", "state"].map(|it| (it, Align::Left)));
+    let mut table = Table::new(["repository", "tenant", "Git host", "seen by", "state"]);
     for RepositoryView { repository, notes, waiting, .. } in all {
         let state = match waiting.len() {
             _ if notes.iter().any(|note| note.lasts) => "blocked".to_owned(),
@@ -77,7 +77,7 @@ pub(super) fn whole(view: &RepositoryView, events: &[Trigger]) -> String {
     }
     text = lines(&text) + "\n";
     if !events.is_empty() {
-        let mut table = Table::new(["when", "event", "of", "commit", "what came of it"].map(|it| (it, Align::Left)));
+        let mut table = Table::new(["when", "event", "of", "commit", "what came of it"]);
         for event in events {
             let commit = event.commit.chars().take(10).collect();
             let cells =

@@ -17,7 +17,7 @@ use crate::cli::{ExecPlace, Output, SandboxArgs, SandboxCommand};
 use crate::failure::Failure;
 use crate::render::format::{local_time, shell_quoted};
 use crate::render::sanitize::printable;
-use crate::render::table::{Align, Table};
+use crate::render::table::Table;
 use crate::render::{json, screen};
 use crate::{runs, terminal};
 
@@ -82,7 +82,7 @@ async fn list(client: &Client, output: Output) -> Result<u8, Failure> {
     if output == Output::Json {
         return Ok(all.iter().try_for_each(|sandbox| json::print("sandbox", sandbox)).map(|()| 0)?);
     }
-    let mut table = Table::new(["SANDBOX", "TEMPLATE", "STATE", "STARTED", "ENDS"].map(|head| (head, Align::Left)));
+    let mut table = Table::new(["SANDBOX", "TEMPLATE", "STATE", "STARTED", "ENDS"]);
     let time = |at: jiff::Timestamp| local_time(at.as_millisecond().unsigned_abs());
     for it in &all {
         let ends = if it.state == "running" { time(it.ends_at) } else { String::new() };
