@@ -22,7 +22,7 @@ pub(super) async fn run(args: &AuditArgs, output: Output) -> Result<u8, Failure>
         cursor = page.next_cursor;
     }
     let text = match output {
-        Output::Json => entries.iter().map(|entry| json::line("audit", entry)).collect(),
+        Output::Json => json::lines("audit", &entries),
         Output::Text if entries.is_empty() => "no entries yet; only a coordinator with tokens has any\n".to_owned(),
         Output::Text => table(entries),
     };

@@ -51,7 +51,7 @@ fn changed(name: &str, is_set: bool, output: Output) -> String {
 
 fn list(secrets: &[SecretInfo], output: Output) -> String {
     match output {
-        Output::Json => secrets.iter().map(|secret| json::line("secret", secret)).collect(),
+        Output::Json => json::lines("secret", secrets),
         Output::Text if secrets.is_empty() => "no secrets yet; set one with `longshore secret set NAME`\n".to_owned(),
         Output::Text => {
             let columns = if secrets.iter().any(|secret| secret.only.is_some()) { 3 } else { 2 };

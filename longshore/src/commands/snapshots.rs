@@ -22,7 +22,7 @@ pub(super) async fn run(args: &SnapshotsArgs, output: Output) -> Result<u8, Fail
     };
     snapshots.sort_by_key(|snapshot| Reverse(snapshot.kept_by.as_ref().map(|kept| kept.run)));
     let text = match output {
-        Output::Json => snapshots.iter().map(|snapshot| json::line("snapshot", snapshot)).collect(),
+        Output::Json => json::lines("snapshot", &snapshots),
         Output::Text if snapshots.is_empty() => "no snapshots\n".to_owned(),
         Output::Text => table(&snapshots, &runs.hosts().await, Style::detect()),
     };

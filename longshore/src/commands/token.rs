@@ -58,7 +58,7 @@ fn scopes_of(token: &TokenInfo) -> String {
 
 fn list(tokens: &[TokenInfo], output: Output) -> String {
     match output {
-        Output::Json => tokens.iter().map(|token| json::line("token", token)).collect(),
+        Output::Json => json::lines("token", tokens),
         Output::Text if tokens.is_empty() => "no tokens yet; add one with `longshore token add NAME`\n".to_owned(),
         Output::Text => {
             let mut table = Table::new(["id", "name", "tenant", "scopes", "added", "expires"]);

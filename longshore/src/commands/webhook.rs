@@ -29,9 +29,7 @@ pub(super) async fn run(args: WebhookArgs, output: Output) -> Result<u8, Failure
                 Output::Text => format!("{added}its signing secret is not shown again: {secret}\n"),
             }
         }
-        WebhookCommand::List if output == Output::Json => {
-            client.webhooks().await?.iter().map(|it| json::line("webhook", it)).collect()
-        }
+        WebhookCommand::List if output == Output::Json => json::lines("webhook", &client.webhooks().await?),
         WebhookCommand::List => table(&client).await?,
         WebhookCommand::Remove { id } => {
             client.remove_webhook(&id).await?;

@@ -13,7 +13,7 @@ use crate::runs;
 pub(super) async fn run(args: &WorkersArgs, output: Output) -> Result<u8, Failure> {
     let workers = runs::fleet(&args.remote)?.workers().await?;
     let text = match output {
-        Output::Json => workers.iter().map(|worker| json::line("worker", worker)).collect(),
+        Output::Json => json::lines("worker", &workers),
         Output::Text if workers.is_empty() => "no workers yet; start one with `longshore worker`\n".to_owned(),
         Output::Text => table(&workers, Style::detect()),
     };

@@ -29,6 +29,11 @@ pub(crate) fn line(kind: &str, value: &impl Serialize) -> String {
     format!("{}\n", Value::Object(object))
 }
 
+/// One [`line()`] for each value.
+pub(crate) fn lines(kind: &str, values: &[impl Serialize]) -> String {
+    values.iter().map(|value| line(kind, value)).collect()
+}
+
 /// Like [`line`], with one additional field.
 pub(crate) fn line_with(kind: &str, value: &impl Serialize, name: &str, field: impl Into<Value>) -> String {
     let mut value = serde_json::to_value(value).unwrap_or_default();

@@ -26,8 +26,8 @@ pub(super) async fn run(args: &DoctorArgs, output: Output) -> Result<u8, Failure
     checks.extend([rabbitmq, postgres, coordinator]);
     checks.extend(repositories);
     checks.extend(disk::check());
-    let text: String = match output {
-        Output::Json => checks.iter().map(|check| json::line("check", check)).collect(),
+    let text = match output {
+        Output::Json => json::lines("check", &checks),
         Output::Text => page(&checks, Style::detect()),
     };
     screen::print(text.as_bytes())?;

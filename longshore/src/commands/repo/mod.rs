@@ -40,12 +40,12 @@ pub(super) async fn run(args: RepoArgs, output: Output) -> Result<u8, Failure> {
         }
         RepoCommand::List => {
             let all = client.repositories().await?;
-            (text::list(&all), all.iter().map(|view| json::line("repository", view)).collect())
+            (text::list(&all), json::lines("repository", &all))
         }
         RepoCommand::Show { repository } => {
             let view = find(&client, &repository).await?;
             let events = client.last_events(&view, EVENTS).await?;
-            (text::whole(&view, &events), json::line("repository", &view) + &event_lines(&events))
+            (text::whole(&view, &events), json::line("repository", &view) + &json::lines("event", &events))
         }
         RepoCommand::Run { repository, file, reference, set, watch } => {
             let view = find(&client, &repository).await?;
@@ -55,7 +55,7 @@ pub(super) async fn run(args: RepoArgs, output: Output) -> Result<u8, Failure> {
         }
         RepoCommand::Approve { repository, commit } => {
             let events = client.approve(&find(&client, &repository).await?, commit.to_lowercase()).await?;
-            (format!("commit {commit} is approved, and its runs start\n"), event_lines(&events))
+            (format!("commit {commit} is approved, and its runs start\n"), json::lines("event", &events))
         }
         RepoCommand::SignIn { repository, client_id } => {
             let view = find(&client, &repository).await?;
@@ -198,8 +198,4 @@ async fn run_of(client: &Client, view: &RepositoryView, mut event: Trigger) -> R
         Some(Started { messages, .. }) => Err(Failure::input(text::lines(&messages))),
         None => Err(Failure::input(printable(&event.reason.unwrap_or_default()))),
     }
-}
-
-fn event_lines(events: &[Trigger]) -> String {
-    events.iter().map(|event| json::line("event", event)).collect()
 }
