@@ -85,7 +85,7 @@ impl Local {
         let of_remote = |name| Some(str::strip_prefix(name, "refs/remotes/")?.split_once('/')?.1);
         let names = text.lines().filter_map(|name| name.strip_prefix("refs/heads/").or_else(|| of_remote(name)));
         let names: BTreeSet<&str> = names.filter(|name| *name != "HEAD").collect();
-        Ok(names.first().filter(|_| names.len() == 1).map_or_else(String::new, |name| (*name).to_owned()))
+        Ok(names.first().filter(|_| names.len() == 1).map_or_default(|name| (*name).to_owned()))
     }
 
     fn run_git(&self, args: &[&str]) -> Result<Output, String> {

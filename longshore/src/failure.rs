@@ -86,7 +86,7 @@ impl Failure {
         match self {
             Self::Pipeline(errors) => screen::note(&format!("{:?}", miette::Report::new(*errors))),
             Self::Input(Message { text, hint }) | Self::Infra(Message { text, hint }) => {
-                let hint = hint.map_or_else(String::new, |hint| format!("; {hint}"));
+                let hint = hint.map_or_default(|hint| format!("; {hint}"));
                 // Sanitize the message, because it may quote a data file.
                 for line in format!("longshore: {text}{hint}").lines() {
                     screen::note(&sanitize(line.as_bytes(), false));

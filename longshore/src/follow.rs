@@ -189,15 +189,13 @@ impl Printer {
         match self {
             Self::Text(progress) => {
                 let mut causes = BTreeMap::new();
+                let mut tests = String::new();
                 if let Some(run) = progress.run() {
                     for (view, _) in failed_steps(run) {
                         causes.insert(view.step.clone(), cause_lines(client, run.summary.run, &view.step).await);
                     }
+                    tests = tests_text(client, run, Style::detect()).await;
                 }
-                let tests = match progress.run() {
-                    Some(run) => tests_text(client, run, Style::detect()).await,
-                    None => String::new(),
-                };
                 progress.finish(&causes, &tests, &client.hosts().await)?;
             }
             Self::Json(progress) => progress.finish()?,

@@ -1,7 +1,5 @@
 //! `longshore cancel RUN [STEP]`: cancels a fleet's run, or some of its steps.
 
-use std::fmt::Write as _;
-
 use longshore_client::Client;
 use longshore_core::view::StepView;
 use longshore_protocol::RunId;
@@ -39,15 +37,10 @@ async fn cancel_run(client: &Client, run: RunId, output: Output) -> Result<(), F
 
 async fn cancel_steps(client: &Client, run: RunId, wanted: &str, output: Output) -> Result<(), Failure> {
     let steps = or_no_such_step(client.cancel_steps(run, wanted).await, client, run, wanted).await?;
-    let mut text = String::new();
-    for step in &steps {
-        match output {
-            Output::Json => text.push_str(&json::line("step", step)),
-            Output::Text => {
-                let _ = writeln!(text, "{}", state(step));
-            }
-        }
-    }
+    let text = match output {
+        Output::Json => json::lines("step", &steps),
+        Output::Text => steps.iter().map(|step| state(step) + "\n").collect(),
+    };
     Ok(screen::print(text.as_bytes())?)
 }
 

@@ -1,8 +1,7 @@
 //! `longshore token add NAME`, `list`, `revoke ID`: the tokens of a fleet.
 
 use longshore_client::ClientError;
-use longshore_wire::tokens::TokenInfo;
-use longshore_wire::tokens::TokenRequest;
+use longshore_wire::tokens::{TokenInfo, TokenRequest};
 use serde_json::json;
 
 use crate::cli::{Output, TokenArgs, TokenCommand};

@@ -19,9 +19,7 @@ pub(crate) fn counted_rows(count: u64) -> String {
 /// Formats a timestamp like `2026-05-04 17:30:12` in the local time zone.
 pub(crate) fn local_time(at_ms: u64) -> String {
     let time = i64::try_from(at_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
-    time.map_or_else(String::new, |time| {
-        time.to_zoned_datetime(TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S").to_string()
-    })
+    time.map_or_default(|time| time.to_zoned_datetime(TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S").to_string())
 }
 
 /// Says how long ago something was, as in `5 min ago`.

@@ -341,7 +341,7 @@ fn has_all_output(step: &StepView, output: &StepOutput, since: Instant) -> bool 
 /// again.
 fn first_line(run: &RunView, baseline: Option<&RunView>, style: Style) -> String {
     let summary = &run.summary;
-    let left = baseline.map_or_else(String::new, |known| {
+    let left = baseline.map_or_default(|known| {
         let left = known.steps.iter().filter(|step| step.outcome.is_none()).count();
         format!(", {left} left")
     });

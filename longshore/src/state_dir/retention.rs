@@ -1,10 +1,10 @@
 //! Deletes the databases of runs that `longshore run` has executed.
 
-use std::path::Path;
 use std::time::Duration;
 use std::{fs, io};
 
 use longshore_protocol::RunId;
+use longshore_protocol::files::unless_missing;
 
 use super::StateDir;
 use super::lock::LockNote;
@@ -25,9 +25,8 @@ impl StateDir {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(false),
             lock => lock?,
         };
-        let removed = ["db", "db-wal", "db-shm"]
-            .iter()
-            .try_for_each(|ending| remove(&self.history.run_store(run).with_extension(ending)));
+        let remove = |ending| unless_missing(fs::remove_file(self.history.run_store(run).with_extension(ending)));
+        let removed = ["db", "db-wal", "db-shm"].into_iter().try_for_each(|ending| remove(ending).map(drop));
         lock.remove()?;
         removed.map(|()| true)
     }
@@ -39,8 +38,4 @@ impl StateDir {
         let age = fs::metadata(&stamp).and_then(|stamp| stamp.modified()).ok().and_then(|at| at.elapsed().ok());
         age.is_none_or(|age| age >= interval) && fs::write(stamp, "\n").is_ok() && age.is_some()
     }
-}
-
-fn remove(file: &Path) -> io::Result<()> {
-    fs::remove_file(file).or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }

@@ -76,11 +76,8 @@ pub(super) async fn write(
 }
 
 async fn stat(sandbox: &Awake, path: &str) -> Result<Entry> {
-    if let Reply::Entry(entry) = sandbox.call(&on(path, FileAction::Stat)).await? {
-        Ok(entry)
-    } else {
-        Err(Error::unexpected())
-    }
+    let Reply::Entry(entry) = sandbox.call(&on(path, FileAction::Stat)).await? else { return Err(Error::unexpected()) };
+    Ok(entry)
 }
 
 async fn download(sandbox: &Awake, call: &Call) -> Result<tokio::fs::File> {

@@ -140,12 +140,10 @@ fn commands(mode: ExecMode) -> Check {
 
 fn snapshots(roots: Option<&Result<(), String>>) -> Check {
     let name = "snapshots";
-    let Some(roots) = roots else {
-        return Check::new(name, CheckState::Ok, "copied by `docker commit`, as LONGSHORE_SNAPSHOTS says");
-    };
     match roots {
-        Ok(()) => Check::new(name, CheckState::Ok, "kept as the worker's own layers, without copying files"),
-        Err(because) => {
+        None => Check::new(name, CheckState::Ok, "copied by `docker commit`, as LONGSHORE_SNAPSHOTS says"),
+        Some(Ok(())) => Check::new(name, CheckState::Ok, "kept as the worker's own layers, without copying files"),
+        Some(Err(because)) => {
             Check::new(name, CheckState::Warning, format!("copied by `docker commit`, which is slower: {because}"))
                 .hint("steps work all the same; see \"Snapshots\" in docs/containers.md")
         }

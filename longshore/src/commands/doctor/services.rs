@@ -19,7 +19,7 @@ pub(super) async fn rabbitmq(uri: Option<&str>) -> Check {
     let Some(uri) = uri.filter(|uri| !uri.is_empty()) else {
         return Check::new(name, CheckState::NotChecked, "no address given with --amqp or LONGSHORE_AMQP");
     };
-    let at = shown_address(uri).map_or_else(String::new, |address| format!(" at {address}"));
+    let at = shown_address(uri).map_or_default(|address| format!(" at {address}"));
     match AmqpBroker::probe(uri).await {
         Ok(server) => Check::new(name, CheckState::Ok, format!("{} {}{at}", server.product, server.version)),
         Err(error) => Check::new(name, CheckState::Problem, format!("cannot use RabbitMQ{at}: {}", error.reason()))

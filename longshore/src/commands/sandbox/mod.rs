@@ -45,10 +45,10 @@ pub(super) async fn run(args: SandboxArgs, output: Output) -> Result<u8, Failure
         }
     };
     for sandbox in started.iter().flatten() {
-        screen::print(
-            if output == Output::Json { json::line("sandbox", sandbox) } else { format!("{}\n", sandbox.id) }
-                .as_bytes(),
-        )?;
+        match output {
+            Output::Json => json::print("sandbox", sandbox)?,
+            Output::Text => screen::print(format!("{}\n", sandbox.id).as_bytes())?,
+        }
     }
     started
         .into_iter()
