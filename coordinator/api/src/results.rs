@@ -23,6 +23,8 @@ use longshore_wire::results::{Change, ChangeList, RowList};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use crate::page_query::Page;
+
 /// Which steps the client wants.
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(crate) struct Steps {
@@ -71,15 +73,6 @@ pub(crate) struct Against {
     against_step: Option<StepName>,
 }
 
-/// Selects one page of a list.
-#[derive(Debug, Deserialize, JsonSchema)]
-pub(crate) struct Paged {
-    /// The page size. The default is 50, and the maximum is 1,000.
-    limit: Option<u32>,
-    /// The `next_cursor` of the previous page.
-    cursor: Option<String>,
-}
-
 type Asked<T> = Result<Query<T>, QueryRejection>;
 
 pub(crate) async fn export(
@@ -126,7 +119,7 @@ pub(crate) async fn rows(
     Extension(caller): Extension<Caller>,
     path: Result<Path<(RunId, StepName)>, PathRejection>,
     wanted: Asked<Wanted>,
-    paged: Asked<Paged>,
+    paged: Asked<Page>,
 ) -> Result<Json<RowList>, ApiError> {
     let Path((run, step)) = path?;
     let Query(wanted) = wanted?;
@@ -147,7 +140,7 @@ pub(crate) async fn changes(
     Extension(caller): Extension<Caller>,
     path: Result<Path<(RunId, StepName)>, PathRejection>,
     against: Asked<Against>,
-    paged: Asked<Paged>,
+    paged: Asked<Page>,
 ) -> Result<Json<ChangeList>, ApiError> {
     let Path((run, step)) = path?;
     let Query(Against { against, against_step }) = against?;

@@ -202,12 +202,12 @@ fn of_results() -> Vec<Route> {
         Route::new(Method::GET, "/v1/runs/{run}/steps/{step}/rows", &[Read], results::rows)
             .named("listRows", "List the rows of a step that have begun")
             .query::<results::Wanted>()
-            .query::<results::Paged>()
+            .query::<Page>()
             .json::<RowList>(200, "One page."),
         Route::new(Method::GET, "/v1/runs/{run}/steps/{step}/changes", &[Read], results::changes)
             .named("listChanges", "List the rows that newly fail and newly pass, compared with another run or step")
             .query::<results::Against>()
-            .query::<results::Paged>()
+            .query::<Page>()
             .json::<ChangeList>(200, "One page."),
     ]
 }

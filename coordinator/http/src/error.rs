@@ -69,16 +69,7 @@ impl ApiError {
             Self::MethodNotAllowed => None,
         }
     }
-}
 
-impl IntoResponse for ApiError {
-    fn into_response(self) -> Response {
-        let status = self.status();
-        self.respond_with(status)
-    }
-}
-
-impl ApiError {
     /// The response for this error, with `status` in both the status line and the problem document.
     pub(crate) fn respond_with(self, status: StatusCode) -> Response {
         if let Self::Service(ServiceError::Internal(message)) = &self {
@@ -115,6 +106,13 @@ impl ApiError {
             _ => None,
         };
         response
+    }
+}
+
+impl IntoResponse for ApiError {
+    fn into_response(self) -> Response {
+        let status = self.status();
+        self.respond_with(status)
     }
 }
 
