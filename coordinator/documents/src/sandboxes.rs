@@ -9,7 +9,7 @@ use longshore_protocol::event::AttemptId;
 use longshore_protocol::features::KeptFiles;
 use longshore_protocol::link::Reach;
 use longshore_protocol::{RunId, WorkerId};
-use longshore_storage::store::documents::{Collection, Kind};
+use longshore_storage::store::documents::{Collection, Kind, StringKeyed};
 use longshore_storage::store::{Store, StoreError};
 use longshore_supervisor::calls::Settings;
 use serde::{Deserialize, Serialize};
@@ -25,14 +25,9 @@ const PAUSED_MS: Millis = 7 * 24 * 60 * 60 * 1000;
 /// The records of all sandboxes, by sandbox id.
 pub struct SandboxRecords;
 
-impl Collection for SandboxRecords {
+impl StringKeyed for SandboxRecords {
     const KIND: Kind = Kind::Sandbox;
     type Value = Record;
-    type Key<'a> = &'a str;
-
-    fn id(sandbox: Self::Key<'_>) -> String {
-        sandbox.to_owned()
-    }
 }
 
 /// Everything that is stored about one sandbox.

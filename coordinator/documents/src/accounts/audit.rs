@@ -2,7 +2,7 @@
 
 use longshore_core::journal::Millis;
 use longshore_protocol::RunId;
-use longshore_storage::store::documents::{Collection, DocumentChanges, Kind};
+use longshore_storage::store::documents::{Collection, DocumentChanges, Kind, StringKeyed};
 use longshore_storage::store::{Store, StoreError};
 use longshore_wire::audit::{Action, AuditEntry};
 
@@ -18,14 +18,9 @@ const CANCELS_MAX: u32 = 5;
 /// The audit log, by entry id. The ids sort newest first.
 pub struct AuditLog;
 
-impl Collection for AuditLog {
+impl StringKeyed for AuditLog {
     const KIND: Kind = Kind::Audit;
     type Value = AuditEntry;
-    type Key<'a> = &'a str;
-
-    fn id(id: &str) -> String {
-        id.to_owned()
-    }
 }
 
 /// Copies of the audit entries for cancellations, so that they can be listed by run.

@@ -3,7 +3,7 @@
 use longshore_core::journal::Millis;
 use longshore_protocol::WorkerId;
 use longshore_protocol::secret::PublicKey;
-use longshore_storage::store::documents::{Collection, DocumentChanges, Kind};
+use longshore_storage::store::documents::{Collection as _, DocumentChanges, Kind, StringKeyed};
 use longshore_storage::store::{Store, StoreError};
 use serde::{Deserialize, Serialize};
 
@@ -17,14 +17,9 @@ const PASS_MS: Millis = 60 * 60 * 1000;
 /// The workers' passes. The key is the result of [`id`], which is also the first part of a pass's text.
 struct WorkerPasses;
 
-impl Collection for WorkerPasses {
+impl StringKeyed for WorkerPasses {
     const KIND: Kind = Kind::WorkerPass;
     type Value = WorkerPass;
-    type Key<'a> = &'a str;
-
-    fn id(id: &str) -> String {
-        id.to_owned()
-    }
 }
 
 /// A stored worker pass, which proves that a worker has presented a valid token. The pass's secret gives no access

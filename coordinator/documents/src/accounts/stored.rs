@@ -1,7 +1,7 @@
 //! Tokens that are added through the API: `lst_ID_SECRET`. The store has only their hashes.
 
 use longshore_core::journal::Millis;
-use longshore_storage::store::documents::{Collection, Kind};
+use longshore_storage::store::documents::{Kind, StringKeyed};
 use longshore_storage::store::{Store, StoreError};
 use longshore_wire::tokens::{Grant, TokenInfo};
 use serde::{Deserialize, Serialize};
@@ -15,14 +15,9 @@ const PREFIX: &str = "lst_";
 /// The tokens that were added through the API, by id.
 pub struct StoredTokens;
 
-impl Collection for StoredTokens {
+impl StringKeyed for StoredTokens {
     const KIND: Kind = Kind::Token;
     type Value = StoredToken;
-    type Key<'a> = &'a str;
-
-    fn id(id: &str) -> String {
-        id.to_owned()
-    }
 }
 
 /// A stored token. A token has 256 random bits, so a fast hash is enough to protect it.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use longshore_core::journal::Millis;
 use longshore_protocol::BlobHash;
 use longshore_storage::blobs::{Blobs, StoredBlob};
-use longshore_storage::store::documents::{Collection, DocumentChanges, Kind};
+use longshore_storage::store::documents::{Collection as _, DocumentChanges, Kind, StringKeyed};
 use longshore_storage::store::{Store, StoreError};
 use serde::{Deserialize, Serialize};
 
@@ -57,14 +57,9 @@ impl CacheEntry {
 /// The entries of `actions/cache`, by their ids.
 pub struct CacheEntries;
 
-impl Collection for CacheEntries {
+impl StringKeyed for CacheEntries {
     const KIND: Kind = Kind::ActionsCacheEntry;
     type Value = CacheEntry;
-    type Key<'a> = &'a str;
-
-    fn id(id: Self::Key<'_>) -> String {
-        id.to_owned()
-    }
 }
 
 impl CacheEntries {
@@ -84,12 +79,7 @@ impl CacheEntries {
 /// warm layers, so a job that was running meanwhile cannot bring the directories back.
 pub struct WarmGenerations;
 
-impl Collection for WarmGenerations {
+impl StringKeyed for WarmGenerations {
     const KIND: Kind = Kind::WarmGeneration;
     type Value = u64;
-    type Key<'a> = &'a str;
-
-    fn id(repository: Self::Key<'_>) -> String {
-        repository.to_owned()
-    }
 }

@@ -1,20 +1,15 @@
 //! What people see of a repository's runners. The crate `runners` writes these documents.
 
 use longshore_protocol::RunId;
-use longshore_storage::store::documents::{Collection, Kind};
+use longshore_storage::store::documents::{Collection, Kind, StringKeyed};
 use longshore_wire::repositories::runners::{RunnersView, TakenJob};
 
 /// The state of each repository's runners, by the repository's id.
 pub struct RunnersViews;
 
-impl Collection for RunnersViews {
+impl StringKeyed for RunnersViews {
     const KIND: Kind = Kind::RunnersView;
     type Value = RunnersView;
-    type Key<'a> = &'a str;
-
-    fn id(repository: Self::Key<'_>) -> String {
-        repository.to_owned()
-    }
 }
 
 /// The jobs of runners, by their runs.

@@ -2,7 +2,7 @@
 
 use longshore_core::journal::Millis;
 use longshore_protocol::secret::{Sealed, SecretValue};
-use longshore_storage::store::documents::{Collection, Kind};
+use longshore_storage::store::documents::{Kind, StringKeyed};
 use longshore_wire::repositories::{Access, Overview, Repository};
 use serde::{Deserialize, Serialize};
 
@@ -59,51 +59,31 @@ impl StoredRepository {
 /// The connected repositories, by id.
 pub struct StoredRepositories;
 
-impl Collection for StoredRepositories {
+impl StringKeyed for StoredRepositories {
     const KIND: Kind = Kind::Repository;
     type Value = StoredRepository;
-    type Key<'a> = &'a str;
-
-    fn id(repository: &str) -> String {
-        repository.to_owned()
-    }
 }
 
 /// The repositories that were removed, by id and without their credentials.
 pub struct RemovedRepositories;
 
-impl Collection for RemovedRepositories {
+impl StringKeyed for RemovedRepositories {
     const KIND: Kind = Kind::RemovedRepository;
     type Value = Repository;
-    type Key<'a> = &'a str;
-
-    fn id(repository: &str) -> String {
-        repository.to_owned()
-    }
 }
 
 /// The state of each repository's webhook, by the repository's id.
 pub struct HookStates;
 
-impl Collection for HookStates {
+impl StringKeyed for HookStates {
     const KIND: Kind = Kind::HookState;
     type Value = HookState;
-    type Key<'a> = &'a str;
-
-    fn id(repository: &str) -> String {
-        repository.to_owned()
-    }
 }
 
 /// The overview of each repository's default branch, by the repository's id.
 pub struct Overviews;
 
-impl Collection for Overviews {
+impl StringKeyed for Overviews {
     const KIND: Kind = Kind::Overview;
     type Value = Overview;
-    type Key<'a> = &'a str;
-
-    fn id(repository: &str) -> String {
-        repository.to_owned()
-    }
 }

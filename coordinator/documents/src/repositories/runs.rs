@@ -2,21 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use longshore_storage::store::documents::{Collection, Kind};
+use longshore_storage::store::documents::{Kind, StringKeyed};
 use longshore_wire::repositories::trigger::{Started, Trigger};
 use serde::{Deserialize, Serialize};
 
 /// The number of each repository's newest run, by the repository's id.
 pub struct RunNumbers;
 
-impl Collection for RunNumbers {
+impl StringKeyed for RunNumbers {
     const KIND: Kind = Kind::RunNumber;
     type Value = u64;
-    type Key<'a> = &'a str;
-
-    fn id(repository: &str) -> String {
-        repository.to_owned()
-    }
 }
 
 /// Which pipelines are failing on a repository's default branch.
@@ -93,12 +88,7 @@ fn key_of(event: &str, file: &str) -> String {
 /// The verdicts, by repository id.
 pub struct BranchVerdicts;
 
-impl Collection for BranchVerdicts {
+impl StringKeyed for BranchVerdicts {
     const KIND: Kind = Kind::BranchVerdict;
     type Value = BranchVerdict;
-    type Key<'a> = &'a str;
-
-    fn id(repository: &str) -> String {
-        repository.to_owned()
-    }
 }

@@ -5,7 +5,7 @@ use longshore_core::view::{RunOutcome, RunSummary, StepView};
 use longshore_protocol::http::percent_encoded;
 use longshore_protocol::policy::FORK_TENANTS;
 use longshore_protocol::{Outcome, RunId, StepName};
-use longshore_storage::store::documents::{Collection, DocumentChanges, Kind};
+use longshore_storage::store::documents::{Collection as _, DocumentChanges, Kind, StringKeyed};
 use longshore_wire::format;
 use longshore_wire::repositories::labels::{self, BRANCH, COMMIT, PULL_REQUEST, STATUS, TAG};
 use longshore_wire::repositories::trigger::Trigger;
@@ -114,14 +114,9 @@ pub struct DueStatus {
 /// Each repository's outbox of statuses, by [`DueStatus::id`].
 pub struct DueStatuses;
 
-impl Collection for DueStatuses {
+impl StringKeyed for DueStatuses {
     const KIND: Kind = Kind::DueStatus;
     type Value = DueStatus;
-    type Key<'a> = &'a str;
-
-    fn id(id: &str) -> String {
-        id.to_owned()
-    }
 }
 
 impl Status {

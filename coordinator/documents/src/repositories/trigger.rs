@@ -12,7 +12,7 @@
 
 use longshore_core::journal::Millis;
 use longshore_protocol::process::wall_ms;
-use longshore_storage::store::documents::{Collection, DocumentChanges, Kind};
+use longshore_storage::store::documents::{Collection, DocumentChanges, Kind, StringKeyed};
 use longshore_wire::repositories::trigger::{Pull, Trigger, TriggerState};
 use uuid::Uuid;
 
@@ -107,12 +107,7 @@ impl WaitingTriggers {
 /// The last [`Trigger::order`] that each repository has assigned, by the repository's id.
 pub struct EventOrders;
 
-impl Collection for EventOrders {
+impl StringKeyed for EventOrders {
     const KIND: Kind = Kind::EventOrder;
     type Value = u64;
-    type Key<'a> = &'a str;
-
-    fn id(repository: &str) -> String {
-        repository.to_owned()
-    }
 }

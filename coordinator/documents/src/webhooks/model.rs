@@ -5,7 +5,7 @@ use std::fmt;
 
 use longshore_core::journal::Millis;
 use longshore_core::view::{RunSummary, StepView};
-use longshore_storage::store::documents::{Collection, DocumentChanges, Kind};
+use longshore_storage::store::documents::{Collection, DocumentChanges, Kind, StringKeyed};
 use longshore_wire::webhooks::{Delivery, DeliveryState, DeliveryTry, Webhook, WebhookEvent};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -23,14 +23,9 @@ const KEEP_MS: Millis = 7 * 24 * 60 * 60 * 1000;
 /// The outgoing webhooks, by id.
 pub struct Webhooks;
 
-impl Collection for Webhooks {
+impl StringKeyed for Webhooks {
     const KIND: Kind = Kind::Webhook;
     type Value = StoredWebhook;
-    type Key<'a> = &'a str;
-
-    fn id(id: &str) -> String {
-        id.to_owned()
-    }
 }
 
 /// The delivery log of each webhook, newest first. Ids start with [`Webhook::prefix`].

@@ -138,6 +138,24 @@ pub trait Collection {
     }
 }
 
+/// A [`Collection`] whose keys are strings, which are stored unchanged as the ids.
+pub trait StringKeyed {
+    /// See [`Collection::KIND`].
+    const KIND: Kind;
+    /// See [`Collection::Value`].
+    type Value: Serialize + DeserializeOwned;
+}
+
+impl<C: StringKeyed> Collection for C {
+    const KIND: Kind = <C as StringKeyed>::KIND;
+    type Value = <C as StringKeyed>::Value;
+    type Key<'a> = &'a str;
+
+    fn id(key: &str) -> String {
+        key.to_owned()
+    }
+}
+
 impl dyn Store + '_ {
     /// Reads one document.
     pub fn get<C: Collection>(&self, key: C::Key<'_>) -> Answer<'_, Option<C::Value>> {
