@@ -7,8 +7,9 @@ use longshore_protocol::output::{Ending, Offsets, Segment, Stream};
 use longshore_protocol::topology::Address;
 use longshore_protocol::{Attempt, ExecutionId, Incarnation, PoolName, RunId, WorkerId};
 use longshore_storage::store::batch::{
-    Batch, EntryRow, LogEnd, LogRow, NewLog, OutboxAbout, OutboxRow, RowContent, RunRow, StepRow,
+    Batch, LogEnd, LogRow, NewLog, OutboxAbout, OutboxRow, RowContent, RunRow, StepRow,
 };
+use longshore_storage::store::recover::JournalRow;
 use longshore_wire::logs::packed::pack;
 
 fn worker() -> WorkerId {
@@ -16,23 +17,23 @@ fn worker() -> WorkerId {
 }
 
 /// A journal entry that says that a worker's events have been received up to `number`.
-pub fn heard(seq: u64, number: u64) -> EntryRow {
+pub fn heard(seq: u64, number: u64) -> JournalRow {
     let entry = Entry::EventsProcessed { worker: worker(), incarnation: Incarnation { start: 1, nonce: 1 }, number };
-    EntryRow { seq, at_ms: seq, entry }
+    JournalRow { seq, at_ms: seq, entry }
 }
 
 /// A journal entry that says that the worker used by `heard` is lost.
-pub fn lost(seq: u64) -> EntryRow {
-    EntryRow { seq, at_ms: seq, entry: Entry::LeaseEnded { worker: worker() } }
+pub fn lost(seq: u64) -> JournalRow {
+    JournalRow { seq, at_ms: seq, entry: Entry::LeaseEnded { worker: worker() } }
 }
 
 /// An entry about a run.
-pub fn settled(seq: u64, run: RunId) -> EntryRow {
-    EntryRow { seq, at_ms: seq, entry: Entry::RunSettled { run, outcome: RunOutcome::Passed } }
+pub fn settled(seq: u64, run: RunId) -> JournalRow {
+    JournalRow { seq, at_ms: seq, entry: Entry::RunSettled { run, outcome: RunOutcome::Passed } }
 }
 
 /// A batch with nothing but these entries.
-pub fn entries(entries: Vec<EntryRow>) -> Batch {
+pub fn entries(entries: Vec<JournalRow>) -> Batch {
     Batch { entries, ..Batch::default() }
 }
 

@@ -34,8 +34,8 @@ use longshore_protocol::event::AttemptId;
 use longshore_protocol::{Attempt, Epoch, ExecutionId, RunId, wire};
 use longshore_storage::logs::open_logs::OpenLogs;
 use longshore_storage::store::StoreError;
-use longshore_storage::store::batch::{EntryRow, NewLog, OutboxAbout, OutboxRow};
-use longshore_storage::store::recover::Counters;
+use longshore_storage::store::batch::{NewLog, OutboxAbout, OutboxRow};
+use longshore_storage::store::recover::{Counters, JournalRow};
 use tokio::time::Instant;
 
 use self::changes::Changes;
@@ -304,7 +304,7 @@ impl Writer {
         self.usage.note(&entry);
         changes.drop_superseded(&entry);
         self.counters.seq += 1;
-        changes.batch.entries.push(EntryRow { seq: self.counters.seq, at_ms: self.now, entry });
+        changes.batch.entries.push(JournalRow { seq: self.counters.seq, at_ms: self.now, entry });
         claimed
     }
 

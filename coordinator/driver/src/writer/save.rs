@@ -10,7 +10,8 @@ use longshore_protocol::broker::Delivery;
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::output::Stream;
 use longshore_storage::store::StoreError;
-use longshore_storage::store::batch::{Batch, EntryRow, RunRow, StepRow};
+use longshore_storage::store::batch::{Batch, RunRow, StepRow};
+use longshore_storage::store::recover::JournalRow;
 use tokio::time::Instant;
 
 use super::Writer;
@@ -124,7 +125,7 @@ impl Writer {
         self.shared.feed.saved(changed);
     }
 
-    fn count_entry(&self, row: &EntryRow, batch: &Batch) {
+    fn count_entry(&self, row: &JournalRow, batch: &Batch) {
         entry_saved(&row.entry);
         if let Some(waited) = self.core.waited(&row.entry, row.at_ms) {
             attempt_waited(&waited);

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use longshore_core::journal::{CacheKey, CacheRecord, Entry, JobQueue, LogGap, Millis};
+use longshore_core::journal::{CacheKey, CacheRecord, JobQueue, LogGap, Millis};
 use longshore_core::view::{RowView, RunSummary, StepView};
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::output::Offsets;
@@ -13,6 +13,7 @@ use longshore_protocol::{RunId, StepName};
 use serde::{Deserialize, Serialize};
 
 use super::documents::DocumentChanges;
+use super::recover::JournalRow;
 use super::row_journal::RowJournal;
 
 /// What one transaction writes. The writer assigns all numbers (`seq`, `change`, `id`). `change` is one sequence for
@@ -20,7 +21,7 @@ use super::row_journal::RowJournal;
 #[derive(Debug, Default)]
 pub struct Batch {
     /// Journal entries, in order.
-    pub entries: Vec<EntryRow>,
+    pub entries: Vec<JournalRow>,
     /// The numbers of entries that leave the journal, because their data rows have finished (P32). Some may be in
     /// `entries` of this same batch.
     pub archived: BTreeSet<u64>,
@@ -65,17 +66,6 @@ pub struct SecretRow {
     pub sealed: Sealed,
     /// When the secret was set.
     pub set_at_ms: Millis,
-}
-
-/// A journal entry.
-#[derive(Debug)]
-pub struct EntryRow {
-    /// The entry's number in the journal.
-    pub seq: u64,
-    /// When the entry was appended.
-    pub at_ms: Millis,
-    /// The entry.
-    pub entry: Entry,
 }
 
 /// A run's row in the table that the API reads.
