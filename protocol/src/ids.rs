@@ -350,7 +350,7 @@ impl fmt::Display for Shard {
 
 /// Identifies one attempt in messages from and to a worker. Adding the id of the worker gives a [`Fence`], the
 /// attempt's fencing token.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct AttemptId {
     /// The run that the attempt belongs to. It determines the shard.
     pub run: RunId,

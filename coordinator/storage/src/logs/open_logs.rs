@@ -19,33 +19,18 @@ const ROW_BYTES: usize = 256 * 1024;
 /// How many bytes of a log's last line are kept: enough to tell errors apart.
 const LAST_LINE_BYTES: usize = 200;
 
-/// Identifies an attempt's log. Keys sort by run first, which [`OpenLogs::forget_run`] relies on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct LogKey {
-    run: RunId,
-    execution: ExecutionId,
-    attempt: Attempt,
-}
-
-fn key(claim: &AttemptId) -> LogKey {
-    LogKey { run: claim.run, execution: claim.execution, attempt: claim.attempt }
-}
-
-fn claim(key: LogKey) -> AttemptId {
-    AttemptId { run: key.run, execution: key.execution, attempt: key.attempt }
-}
-
 /// The logs that can still grow, and the closed logs that still have lines to move into chunk files.
 #[derive(Debug, Default)]
 pub struct OpenLogs {
-    open: BTreeMap<LogKey, OpenEnd>,
+    /// Attempts sort by run first, which [`OpenLogs::forget_run`] relies on.
+    open: BTreeMap<AttemptId, OpenEnd>,
     /// Closed logs that still have enough lines in the store to fill a chunk.
-    closed: BTreeMap<LogKey, OpenEnd>,
+    closed: BTreeMap<AttemptId, OpenEnd>,
     /// The logs with new lines that have not been added to a database batch yet.
-    unwritten: BTreeSet<LogKey>,
+    unwritten: BTreeSet<AttemptId>,
     /// The logs that have enough lines to fill a chunk file. A log stays in this set until [`OpenLogs::to_seal`]
     /// requests that the chunk be written.
-    due: BTreeSet<LogKey>,
+    due: BTreeSet<AttemptId>,
 }
 
 /// The state of one log's *open end*: the lines that are not in a chunk file yet.
@@ -97,25 +82,25 @@ impl OpenLogs {
                 open_bytes: log.open_bytes,
                 ..OpenEnd::default()
             };
-            (key(&log.claim), end)
+            (log.claim, end)
         });
         Self { open: ends.collect(), ..Self::default() }
     }
 
     /// Begins the log of an attempt that was dispatched.
     pub fn begin(&mut self, claim: &AttemptId) {
-        self.open.entry(key(claim)).or_default();
+        self.open.entry(claim.clone()).or_default();
     }
 
     /// How much of a log is stored; `None` if it cannot grow.
     pub fn stored(&self, claim: &AttemptId) -> Option<Offsets> {
-        self.open.get(&key(claim)).map(|end| end.stored)
+        self.open.get(claim).map(|end| end.stored)
     }
 
     /// Adds output that continues the log. Drops duplicate bytes, and skips output that would leave a gap (P14). `None`
     /// if the log cannot grow. The caller has checked who sent it (P12).
     pub fn add(&mut self, claim: &AttemptId, runs: Vec<Segment>) -> Option<Added> {
-        let end = self.open.get_mut(&key(claim))?;
+        let end = self.open.get_mut(claim)?;
         let before = end.stored;
         let mut gap = false;
         let mut ended_partial = false;
@@ -133,7 +118,7 @@ impl OpenLogs {
             }
         }
         if !end.unwritten.is_empty() {
-            self.unwritten.insert(key(claim));
+            self.unwritten.insert(claim.clone());
         }
         let new = Offsets { stdout: end.stored.stdout - before.stdout, stderr: end.stored.stderr - before.stderr };
         Some(Added { stored: end.stored, new, gap, ended_partial })
@@ -142,7 +127,7 @@ impl OpenLogs {
     /// Records a log's unfinished lines, so that readers can see them. Returns `false` if output before one of the
     /// lines is missing (P14).
     pub fn set_partial(&mut self, claim: &AttemptId, partial: Vec<Segment>) -> bool {
-        let Some(end) = self.open.get_mut(&key(claim)) else { return true };
+        let Some(end) = self.open.get_mut(claim) else { return true };
         let mut complete = true;
         for run in partial {
             let stored = end.stored.of(run.stream);
@@ -157,19 +142,19 @@ impl OpenLogs {
 
     /// The beginning of a log's lines that have not ended.
     pub fn partial(&self, claim: &AttemptId) -> &[Segment] {
-        self.open.get(&key(claim)).map_or(&[], |end| &end.partial)
+        self.open.get(claim).map_or(&[], |end| &end.partial)
     }
 
     /// The last non-blank line of an open log: from stderr if there is one, and otherwise from stdout.
     pub fn last_line(&self, claim: &AttemptId) -> Option<String> {
-        let (_, line) = self.open.get(&key(claim))?.last_line.as_ref()?;
+        let (_, line) = self.open.get(claim)?.last_line.as_ref()?;
         Some(String::from_utf8_lossy(line).into_owned())
     }
 
     /// Closes a log: it will not grow any more. A gap becomes its last row (P14).
     pub fn close(&mut self, claim: &AttemptId, gap: LogGap, change: &mut u64, batch: &mut Batch) {
-        let Some(mut end) = self.open.remove(&key(claim)) else { return };
-        self.unwritten.remove(&key(claim));
+        let Some(mut end) = self.open.remove(claim) else { return };
+        self.unwritten.remove(claim);
         if gap == LogGap::EndUnknown {
             // Store the unfinished lines as they are. The rest of them will never come, and users have already seen
             // their beginning.
@@ -177,16 +162,16 @@ impl OpenLogs {
                 end.add(Segment { ending: Ending::Eof, ..partial });
             }
         }
-        end.write(key(claim), change, batch);
+        end.write(claim, change, batch);
         if gap != LogGap::None {
             *change += 1;
             let content = RowContent::Gap(gap);
             batch.log_rows.push(LogRow { change: *change, claim: claim.clone(), first_line: end.lines + 1, content });
         }
-        batch.log_ends.push(end.log_end(key(claim), true));
+        batch.log_ends.push(end.log_end(claim, true));
         if end.open_bytes >= CHUNK_BYTES {
-            self.due.extend((!end.sealing).then(|| key(claim)));
-            self.closed.insert(key(claim), end);
+            self.due.extend((!end.sealing).then(|| claim.clone()));
+            self.closed.insert(claim.clone(), end);
         }
     }
 
@@ -194,8 +179,8 @@ impl OpenLogs {
     pub fn write(&mut self, change: &mut u64, batch: &mut Batch) {
         for key in std::mem::take(&mut self.unwritten) {
             if let Some(end) = self.open.get_mut(&key) {
-                end.write(key, change, batch);
-                batch.log_ends.push(end.log_end(key, false));
+                end.write(&key, change, batch);
+                batch.log_ends.push(end.log_end(&key, false));
                 if end.open_bytes >= CHUNK_BYTES && !end.sealing {
                     self.due.insert(key);
                 }
@@ -212,7 +197,7 @@ impl OpenLogs {
                 end.sealing = true;
                 let first_line = end.sealed_lines + 1;
                 let end_line = end.lines + 1;
-                orders.push(SealOrder { claim: claim(due), first_line, end_line, before: end.sealed });
+                orders.push(SealOrder { claim: due, first_line, end_line, before: end.sealed });
             }
         }
         orders
@@ -221,8 +206,7 @@ impl OpenLogs {
     /// Records that these chunk files of a log have been written to disk. The caller must add their index rows to the
     /// batch.
     pub fn sealed(&mut self, claim: &AttemptId, chunks: &[(ChunkRow, Sealed)]) {
-        let key = key(claim);
-        let Some(end) = self.open.get_mut(&key).or(self.closed.get_mut(&key)) else { return };
+        let Some(end) = self.open.get_mut(claim).or(self.closed.get_mut(claim)) else { return };
         end.sealing = false;
         for (chunk, sealed) in chunks {
             end.sealed_lines = chunk.first_line + chunk.lines - 1;
@@ -232,18 +216,18 @@ impl OpenLogs {
         // If enough lines remain, schedule another chunk, unless writing has just failed (`chunks` is empty). After a
         // failure, the next log line triggers the retry, which avoids a tight loop.
         if !chunks.is_empty() && end.open_bytes >= CHUNK_BYTES {
-            self.due.insert(key);
+            self.due.insert(claim.clone());
         } else {
-            self.closed.remove(&key);
+            self.closed.remove(claim);
         }
     }
 
     /// Removes a finished run's logs from memory. At this point, a log can still be open only if no worker ever claimed
     /// its attempt.
     pub fn forget_run(&mut self, run: RunId) {
-        let first = LogKey { run, execution: ExecutionId(uuid::Uuid::nil()), attempt: Attempt(0) };
-        let keys: Vec<LogKey> =
-            self.open.range(first..).map(|(key, _)| *key).take_while(|key| key.run == run).collect();
+        let first = AttemptId { run, execution: ExecutionId(uuid::Uuid::nil()), attempt: Attempt(0) };
+        let keys: Vec<AttemptId> =
+            self.open.range(first..).map(|(key, _)| key.clone()).take_while(|key| key.run == run).collect();
         for key in keys {
             self.open.remove(&key);
         }
@@ -265,7 +249,7 @@ impl OpenEnd {
     }
 
     /// Puts the unwritten output into the batch, in rows of about [`ROW_BYTES`].
-    fn write(&mut self, of: LogKey, change: &mut u64, batch: &mut Batch) {
+    fn write(&mut self, of: &AttemptId, change: &mut u64, batch: &mut Batch) {
         let mut first_line = self.lines + 1 - std::mem::take(&mut self.unwritten_lines);
         let mut row = Vec::new();
         let mut row_bytes = 0;
@@ -283,16 +267,23 @@ impl OpenEnd {
         }
     }
 
-    fn write_row(&mut self, of: LogKey, first_line: &mut u64, row: &[Segment], change: &mut u64, batch: &mut Batch) {
+    fn write_row(
+        &mut self,
+        of: &AttemptId,
+        first_line: &mut u64,
+        row: &[Segment],
+        change: &mut u64,
+        batch: &mut Batch,
+    ) {
         *change += 1;
         let lines = row.iter().map(Segment::count).sum();
         self.open_bytes += row.iter().map(|run| run.weight() as u64).sum::<u64>();
         let content = RowContent::Lines { lines, data: pack(row) };
-        batch.log_rows.push(LogRow { change: *change, claim: claim(of), first_line: *first_line, content });
+        batch.log_rows.push(LogRow { change: *change, claim: of.clone(), first_line: *first_line, content });
         *first_line += lines;
     }
 
-    fn log_end(&self, of: LogKey, closed: bool) -> LogEnd {
-        LogEnd { claim: claim(of), stored: self.stored, lines: self.lines, closed }
+    fn log_end(&self, of: &AttemptId, closed: bool) -> LogEnd {
+        LogEnd { claim: of.clone(), stored: self.stored, lines: self.lines, closed }
     }
 }
