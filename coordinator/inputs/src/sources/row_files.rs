@@ -46,7 +46,7 @@ pub(super) fn read_all(pipeline: &mut Pipeline, base: &Directory) -> Result<Vec<
             }
         };
         // Check the row count for each step, because steps that share a file can differ in `repeat`.
-        for_each.check_count(data.count).map_err(|reason| failed(RowsError::Refused { line: None, reason }))?;
+        for_each.check_count(data.count).map_err(|reason| failed(RowsError::of_file(reason)))?;
         for_each.data = Some(data.clone());
     }
     Ok(packs.into_iter().map(|((hash, bytes), file)| Packed::of_file(file, hash, bytes)).collect())
@@ -113,9 +113,7 @@ fn open(path: &Path, base: &Directory) -> Result<File, RowsError> {
     // which has no canonical path.
     let real = if base.is_bounded() { base.follow(path) } else { Ok(path.to_owned()) };
     let file = base.spend(ENTRY_COST).and(real).and_then(File::open).map_err(|error| match error.kind() {
-        io::ErrorKind::NotFound => {
-            RowsError::Refused { line: None, reason: "the file of rows does not exist".to_owned() }
-        }
+        io::ErrorKind::NotFound => RowsError::of_file("the file of rows does not exist"),
         _ => RowsError::Read(error),
     })?;
     let mut beginning = [0; LFS_POINTER.len()];

@@ -30,7 +30,7 @@ pub(super) enum FileError {
 impl TarFile {
     /// Creates an empty tar in `dir`. The file is anonymous, so nothing is left if this process is killed.
     pub(super) fn new(dir: &Path) -> io::Result<Self> {
-        let file = HashedFile { file: tempfile::tempfile_in(dir)?, hasher: blake3::Hasher::new(), bytes: 0 };
+        let file = HashedFile { file: tempfile::tempfile_in(dir)?, hasher: blake3::Hasher::new() };
         Ok(Self { tar: Builder::new(BufWriter::with_capacity(BUFFER_BYTES, file)) })
     }
 
@@ -81,26 +81,25 @@ impl TarFile {
     /// The file, positioned at its start, with its hash and its size.
     pub(super) fn finish(self) -> io::Result<(File, BlobHash, u64)> {
         let buffered = self.tar.into_inner()?;
-        let HashedFile { mut file, hasher, bytes } = buffered.into_inner().map_err(io::IntoInnerError::into_error)?;
+        let HashedFile { mut file, hasher } = buffered.into_inner().map_err(io::IntoInnerError::into_error)?;
         file.seek(SeekFrom::Start(0))?;
-        Ok((file, BlobHash::finish(&hasher), bytes))
+        Ok((file, BlobHash::finish(&hasher), hasher.count()))
     }
 
-    fn mark(&mut self) -> io::Result<Mark> {
+    /// The hasher's state, which marks a position in the tar to which it can be cut back.
+    fn mark(&mut self) -> io::Result<blake3::Hasher> {
         let buffered = self.tar.get_mut();
         buffered.flush()?;
-        let written = buffered.get_ref();
-        Ok(Mark { hasher: written.hasher.clone(), bytes: written.bytes })
+        Ok(buffered.get_ref().hasher.clone())
     }
 
-    fn rewind(&mut self, Mark { hasher, bytes }: Mark) -> io::Result<()> {
+    fn rewind(&mut self, mark: blake3::Hasher) -> io::Result<()> {
         let buffered = self.tar.get_mut();
         buffered.flush()?;
         let written = buffered.get_mut();
-        written.file.set_len(bytes)?;
-        written.file.seek(SeekFrom::Start(bytes))?;
-        written.hasher = hasher;
-        written.bytes = bytes;
+        written.file.set_len(mark.count())?;
+        written.file.seek(SeekFrom::Start(mark.count()))?;
+        written.hasher = mark;
         Ok(())
     }
 }
@@ -157,24 +156,16 @@ impl<R: Read> Read for Exactly<R> {
     }
 }
 
-/// A position in the tar to which it can be cut back.
-struct Mark {
-    hasher: blake3::Hasher,
-    bytes: u64,
-}
-
 /// Hashes and counts what is written.
 struct HashedFile {
     file: File,
     hasher: blake3::Hasher,
-    bytes: u64,
 }
 
 impl Write for HashedFile {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
         let written = self.file.write(data)?;
         self.hasher.update(&data[..written]);
-        self.bytes += written as u64;
         Ok(written)
     }
 

@@ -92,24 +92,20 @@ impl PostgresAddress {
         let connected = PgConnection::connect_with(&self.0).await;
         connected.map_err(|error| StoreError::Unusable { address: self.to_string(), error: Box::new(error.into()) })
     }
-
-    /// The address without user and password.
-    fn shown(&self) -> String {
-        let Self(options) = self;
-        let database = options.get_database().unwrap_or_else(|| options.get_username());
-        format!("postgres://{}:{}/{database}", options.get_host(), options.get_port())
-    }
 }
 
 impl fmt::Debug for PostgresAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.shown())
+        fmt::Display::fmt(self, f)
     }
 }
 
+/// Shows the address without user and password.
 impl fmt::Display for PostgresAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.shown())
+        let Self(options) = self;
+        let database = options.get_database().unwrap_or_else(|| options.get_username());
+        write!(f, "postgres://{}:{}/{database}", options.get_host(), options.get_port())
     }
 }
 
