@@ -295,12 +295,7 @@ pub(crate) struct RawSource {
 }
 
 /// The value of `cache`: a boolean, or detailed settings.
-#[derive(Debug, Deserialize)]
-#[serde(untagged)]
-pub(crate) enum RawCache {
-    Enabled(bool),
-    Rule(RawCacheRule),
-}
+pub(crate) type RawCache = Either<bool, RawCacheRule>;
 
 /// How a step is cached.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -317,18 +312,6 @@ pub(crate) struct RawCacheRule {
     pub(crate) only_files: Option<bool>,
     /// How old a cached result may be; no limit by default.
     pub(crate) ttl: Option<DurationText>,
-}
-
-impl JsonSchema for RawCache {
-    fn schema_name() -> Cow<'static, str> {
-        "Cache".into()
-    }
-
-    fn json_schema(generator: &mut SchemaGenerator) -> Schema {
-        let mut schema = RawCacheRule::json_schema(generator);
-        schema.insert("type".to_owned(), json!(["boolean", "object"]));
-        schema
-    }
 }
 
 /// Retries of a failed command: a number, or a rule.
@@ -371,12 +354,7 @@ impl JsonSchema for RawRetry {
 }
 
 /// A concurrency group: a name, or a name and a limit.
-#[derive(Debug, Deserialize)]
-#[serde(untagged)]
-pub(crate) enum RawConcurrency {
-    Name(String),
-    Group(RawGroup),
-}
+pub(crate) type RawConcurrency = Either<String, RawGroup>;
 
 /// A concurrency group with its limit.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -388,18 +366,6 @@ pub(crate) struct RawGroup {
     /// How many steps of the group may run at a time, including this one; 1 by default.
     #[schemars(range(min = 1, max = 10_000))]
     pub(crate) max: Option<u32>,
-}
-
-impl JsonSchema for RawConcurrency {
-    fn schema_name() -> Cow<'static, str> {
-        "Concurrency".into()
-    }
-
-    fn json_schema(generator: &mut SchemaGenerator) -> Schema {
-        let mut schema = RawGroup::json_schema(generator);
-        schema.insert("type".to_owned(), json!(["string", "object"]));
-        schema
-    }
 }
 
 /// Removes `null` and `default: null` from the schema: a key without a value is an error, not a way to leave the key

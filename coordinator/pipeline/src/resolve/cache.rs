@@ -4,10 +4,11 @@ use std::collections::HashMap;
 use std::path::Path;
 
 use super::resolver::Resolver;
-use crate::file::keys::{RawCache, RawStep};
+use crate::file::keys::RawStep;
 use crate::matrix::Values;
 use crate::model::{CacheRule, Parent, PlannedStep, SourceDir};
 use crate::reader::Reader as _;
+use crate::syntax::scalars::Either;
 use crate::syntax::tree::Node;
 use crate::{limits, units};
 
@@ -20,9 +21,9 @@ impl Resolver<'_> {
         values: &Values,
     ) -> Option<(Option<String>, Option<CacheRule>)> {
         let raw = match &step.cache {
-            None | Some(RawCache::Enabled(false)) => return Some((None, None)),
-            Some(RawCache::Enabled(true)) => return Some((None, Some(CacheRule::default()))),
-            Some(RawCache::Rule(raw)) => raw,
+            None | Some(Either::Short(false)) => return Some((None, None)),
+            Some(Either::Short(true)) => return Some((None, Some(CacheRule::default()))),
+            Some(Either::Long(raw)) => raw,
         };
         let place = |key| node.get("cache").and_then(|cache| cache.get(key));
         let key = self.optional(raw.key.as_ref(), place("key"), values, limits::cache_key);

@@ -11,11 +11,12 @@ use super::names::{Link, Target};
 use super::resolver::Resolver;
 use crate::deferred::Deferred;
 use crate::diagnostic::Diagnostic;
-use crate::file::keys::{RawCache, RawStep};
+use crate::file::keys::RawStep;
 use crate::limits;
 use crate::matrix::{self, Values};
 use crate::model::{Parent, PlannedStep};
 use crate::reader::Reader as _;
+use crate::syntax::scalars::Either;
 use crate::syntax::tree::Node;
 
 impl Resolver<'_> {
@@ -156,7 +157,7 @@ impl Resolver<'_> {
             self.diagnostics.add(error.at(link.span.clone(), "no files of its own").hint("put it under `needs`"));
             return None;
         }
-        if step.push.is_some() && matches!(&parent.cache, Some(RawCache::Rule(rule)) if rule.only_files == Some(true)) {
+        if step.push.is_some() && matches!(&parent.cache, Some(Either::Long(rule)) if rule.only_files == Some(true)) {
             let error = Diagnostic::new(format!("`{}` lacks some of its sources, so it cannot be pushed", parent.name));
             self.diagnostics
                 .add(error.at(link.span.clone(), "has `only_files`").hint("push a step that continues from it"));

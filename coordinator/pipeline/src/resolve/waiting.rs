@@ -1,7 +1,7 @@
 //! Resolves the pipeline keys for timeouts, approvals, concurrency groups and retries.
 
 use super::resolver::Resolver;
-use crate::file::keys::{RawConcurrency, RawGroup, RawRetry, RawRetryRule, RawStep};
+use crate::file::keys::{RawGroup, RawRetry, RawRetryRule, RawStep};
 use crate::matrix::Values;
 use crate::model::{Concurrency, RunGroup};
 use crate::reader::Reader as _;
@@ -73,8 +73,8 @@ impl Resolver<'_> {
             (None, None) => return Some(None),
         };
         let (group, max, group_place) = match written {
-            RawConcurrency::Name(group) => (group, 1, place),
-            RawConcurrency::Group(RawGroup { group, max }) => {
+            Either::Short(group) => (group, 1, place),
+            Either::Long(RawGroup { group, max }) => {
                 (group, max.unwrap_or(1), place.and_then(|place| place.get("group")))
             }
         };
