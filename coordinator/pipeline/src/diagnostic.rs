@@ -41,12 +41,14 @@ impl Diagnostic {
         self
     }
 
+    /// Adds the hint, if there is one.
+    pub(super) fn maybe_hint(self, hint: Option<String>) -> Self {
+        Self { hint: hint.or(self.hint), ..self }
+    }
+
     /// Adds "did you mean", if a known word is similar to `word`.
     pub(super) fn suggest<'a>(self, word: &str, known: impl IntoIterator<Item = &'a str>) -> Self {
-        match nearest(word, known) {
-            Some(near) => self.hint(format!("did you mean `{near}`?")),
-            None => self,
-        }
+        self.maybe_hint(nearest(word, known).map(|near| format!("did you mean `{near}`?")))
     }
 
     /// Marks an error about something missing, which may follow from another error in the file.

@@ -34,11 +34,7 @@ pub struct StepBreach {
 /// Everything that is wrong with the file. An unknown key is an error, because a misspelt rule would not be enforced.
 pub fn parse_policy(file_name: &str, text: &str) -> Result<Policy, PipelineErrors> {
     let text = without_mark(text);
-    let mut diagnostics = Diagnostics::default();
-    match read(text, &mut diagnostics) {
-        Some(policy) if diagnostics.is_empty() => Ok(policy),
-        _ => Err(diagnostics.into_errors(Texts::new(file_name, text))),
-    }
+    crate::checked(file_name, text, |_, diagnostics| read(text, diagnostics))
 }
 
 fn read(text: &str, diagnostics: &mut Diagnostics) -> Option<Policy> {

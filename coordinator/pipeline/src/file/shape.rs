@@ -20,10 +20,9 @@ pub(crate) fn check(root: &Node, schema: &Json, name: &str, diagnostics: &mut Di
 fn with_hint(mismatch: Mismatch<'_>) -> Diagnostic {
     match mismatch {
         Mismatch::UnknownKey { entry, mapping, properties, what } => unknown::key(entry, mapping, properties, what),
-        Mismatch::WrongKind { error, node, schema, subject } => match wrong_kind::hint(node, schema, subject) {
-            Some(hint) => error.hint(hint),
-            None => error,
-        },
+        Mismatch::WrongKind { error, node, schema, subject } => {
+            error.maybe_hint(wrong_kind::hint(node, schema, subject))
+        }
         Mismatch::Other(error) => error,
     }
 }

@@ -16,10 +16,6 @@ pub(super) fn place_of(part: &str, value: Option<&Node>, file: &str) -> Span {
 impl TemplateError {
     /// Converts the template error to a diagnostic that points into `value`.
     pub(super) fn at(self, value: Option<&Node>, file: &str) -> Diagnostic {
-        let diagnostic = Diagnostic::new(self.message).at(place_of(&self.part, value, file), "here");
-        match self.hint {
-            Some(hint) => diagnostic.hint(hint),
-            None => diagnostic,
-        }
+        Diagnostic::new(self.message).at(place_of(&self.part, value, file), "here").maybe_hint(self.hint)
     }
 }

@@ -157,11 +157,9 @@ impl Resolver<'_> {
         let places = place.map_or_default(Node::items);
         let mut sources = Vec::with_capacity(written.len());
         for (source, place) in written.iter().zip(places) {
-            let path = self.render(&source.path, place.get("path"), values);
-            let path = path.filter(|path| self.check(limits::source_path(path), place.get("path")).is_some());
-            let target = self.render(&source.target, place.get("target"), values);
+            let path = self.checked(&source.path, place.get("path"), values, limits::source_path);
             let check = |target: &str| limits::absolute("the target", target);
-            let target = target.filter(|target| self.check(check(target), place.get("target")).is_some());
+            let target = self.checked(&source.target, place.get("target"), values, check);
             let files = source.files.unwrap_or_default();
             sources.push(path.zip(target).map(|(path, target)| SourceDir {
                 path,

@@ -47,10 +47,7 @@ pub(crate) struct Entry {
 
 impl Node {
     pub(crate) fn entry(&self, key: &str) -> Option<&Entry> {
-        match &self.value {
-            Value::Map(entries) => entries.iter().find(|entry| entry.key == key),
-            _ => None,
-        }
+        self.entries().iter().find(|entry| entry.key == key)
     }
 
     pub(crate) fn get(&self, key: &str) -> Option<&Node> {
@@ -221,10 +218,7 @@ impl<'t> Reader<'t> {
                     check_depth(usize::MAX, &(at..at + 1))?;
                 }
                 let error = Diagnostic::new(format!("invalid YAML: {}", error.info())).at(at..at + 1, "here");
-                Err(Box::new(match not_yaml::hint(self.text, at) {
-                    Some(hint) => error.hint(hint),
-                    None => error,
-                }))
+                Err(Box::new(error.maybe_hint(not_yaml::hint(self.text, at))))
             }
             // Repeat the end-of-stream event if there are no more events. This cannot loop, because every caller stops
             // at that event.
