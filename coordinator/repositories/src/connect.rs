@@ -10,11 +10,9 @@ use longshore_documents::repositories::{
     POLL_BESIDE_WEBHOOK_MS, POLL_MS, RemovedRepositories, StoredRepositories, StoredRepository, Tip, Tips,
     WaitingTriggers, WarmGenerations, note_changes, save_trigger,
 };
-use longshore_driver::request::Request;
 use longshore_protocol::process::wall_ms;
 use longshore_protocol::secret::SecretValue;
 use longshore_service::ServiceError;
-use longshore_service::audit::Audited;
 use longshore_service::caller::Caller;
 use longshore_service::tokens::check_tenant;
 use longshore_storage::store::documents::{Collection as _, DocumentChanges};
@@ -96,8 +94,7 @@ impl Repositories {
         let stored =
             StoredRepository::new(repository.clone(), &Credentials { access: request.access, webhook_secret }, key);
         changes.extend(StoredRepositories::put(&repository.id, &stored, None));
-        let entry = Audited { action: Action::AddRepository, run: None, subject: repository.name.clone() };
-        self.service.audited(caller, entry, |reply| Request::Documents { changes, reply }).await?;
+        self.service.save_audited(caller, Action::AddRepository, repository.name.clone(), changes).await?;
         Ok((is_new, self.view_of(caller, repository).await?))
     }
 
@@ -112,8 +109,7 @@ impl Repositories {
         changes.extend(Overviews::delete(&repository.id));
         changes.extend(HookStates::delete(&repository.id));
         changes.extend(RemovedRepositories::put(&repository.id, repository, None));
-        let entry = Audited { action: Action::RemoveRepository, run: None, subject: repository.name.clone() };
-        self.service.audited(caller, entry, |reply| Request::Documents { changes, reply }).await?;
+        self.service.save_audited(caller, Action::RemoveRepository, repository.name.clone(), changes).await?;
         drop(alone);
         if let Some(url) = &repository.webhook {
             let removed = match self.connection(&stored).map(|connection| connection.forge) {
@@ -145,8 +141,7 @@ impl Repositories {
             .ok_or_else(|| ServiceError::BadRequest("a plain Git remote does not support sign-in".to_owned()))?;
         let app = SignInApp::new(forge.clone(), kind, client_id, &client_secret, self.service.secrets_key()?);
         let changes = SignInApps::put(&app.id, &app, None);
-        let entry = Audited { action: Action::SetSignIn, run: None, subject: forge.clone() };
-        self.service.audited(caller, entry, |reply| Request::Documents { changes, reply }).await?;
+        self.service.save_audited(caller, Action::SetSignIn, forge.clone(), changes).await?;
         Ok(SignInSet { forge, redirect_uri: self.service.link("/signed-in") })
     }
 

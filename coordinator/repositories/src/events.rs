@@ -1,9 +1,7 @@
 //! Lists, starts and approves the events of a repository.
 
 use longshore_documents::repositories::{Overviews, TriggerKey, TriggerLog, WaitingTriggers, save_trigger};
-use longshore_driver::request::Request;
 use longshore_pipeline::{EventName, label_value};
-use longshore_service::audit::Audited;
 use longshore_service::caller::Caller;
 use longshore_service::{ServiceError, paging};
 use longshore_storage::store::documents::{Collection as _, DocumentChanges};
@@ -52,11 +50,7 @@ impl Repositories {
         // concurrent copies of a request get the same run ids even if both pass the duplicate check above.
         let secs = event.get_timestamp().map(|time| time.to_unix()).filter(|_| event.get_version_num() == 7);
         let (secs, nanos) = secs.ok_or_else(|| ServiceError::BadRequest("`id` must be a UUID v7".to_owned()))?;
-        let entry = Audited {
-            action: Action::Start,
-            run: None,
-            subject: format!("{} {file} {}", repository.name, new.reference),
-        };
+        let subject = format!("{} {file} {}", repository.name, new.reference);
         let trigger = Trigger {
             id: event,
             at_ms: secs * 1000 + u64::from(nanos / 1_000_000),
@@ -67,7 +61,7 @@ impl Repositories {
         };
         let mut changes = DocumentChanges::new();
         save_trigger(&trigger, id, &mut changes);
-        self.service.audited(by, entry, |reply| Request::Documents { changes, reply }).await.map(|()| trigger)
+        self.service.save_audited(by, Action::Start, subject, changes).await.map(|()| trigger)
     }
 
     /// Approves and queues the waiting events of a commit. `commit` must be a full id, because an attacker can create
@@ -99,7 +93,7 @@ impl Repositories {
             trigger.refused = false;
             save_trigger(trigger, id, &mut changes);
         }
-        let entry = Audited { action: Action::Approve, run: None, subject: format!("{} {commit}", repository.name) };
-        self.service.audited(by, entry, |reply| Request::Documents { changes, reply }).await.map(|()| events)
+        let subject = format!("{} {commit}", repository.name);
+        self.service.save_audited(by, Action::Approve, subject, changes).await.map(|()| events)
     }
 }

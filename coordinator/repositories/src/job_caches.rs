@@ -1,9 +1,7 @@
 //! Empties what a repository's jobs have left to later jobs.
 
 use longshore_documents::repositories::{CacheEntries, WarmGenerations};
-use longshore_driver::request::Request;
 use longshore_service::ServiceError;
-use longshore_service::audit::Audited;
 use longshore_service::caller::Caller;
 use longshore_storage::store::documents::Collection as _;
 use longshore_wire::audit::Action;
@@ -21,8 +19,7 @@ impl Repositories {
         let entries = service.store.list::<CacheEntries>(&repository.prefix()).await?;
         let mut changes = WarmGenerations::put(&repository.id, &(generation + 1), None);
         changes.extend(entries.iter().flat_map(|entry| CacheEntries::delete(&entry.id)));
-        let audited = Audited { action: Action::ClearCaches, run: None, subject: repository.name };
-        service.audited(caller, audited, |reply| Request::Documents { changes, reply }).await?;
+        service.save_audited(caller, Action::ClearCaches, repository.name, changes).await?;
         drop(alone);
         // The dispatcher replaces the idle runners, which still have the old directories.
         self.job_hints(&repository.id).notify_one();

@@ -4,6 +4,7 @@ use longshore_documents::accounts::{AuditLog, audit_documents, audit_entry};
 use longshore_driver::request::Request;
 use longshore_protocol::RunId;
 use longshore_protocol::process::wall_ms;
+use longshore_storage::store::documents::DocumentChanges;
 use longshore_wire::audit::{Action, AuditEntry, AuditList};
 use tokio::sync::oneshot;
 
@@ -34,6 +35,17 @@ impl Service {
         let Some(by) = by.holder() else { return self.command(command).await };
         let entry = audit_documents(&audit_entry(&by, action, run, subject, wall_ms()));
         self.command(|reply| Request::Audited { entry, request: Box::new(command(reply)) }).await
+    }
+
+    /// Like [`audited`](Self::audited), for a command that only saves documents and concerns no run.
+    pub async fn save_audited(
+        &self,
+        by: &Caller,
+        action: Action,
+        subject: String,
+        changes: DocumentChanges,
+    ) -> Result<(), ServiceError> {
+        self.audited(by, Audited { action, run: None, subject }, |reply| Request::Documents { changes, reply }).await
     }
 
     /// Reads one page of the audit log, newest first.

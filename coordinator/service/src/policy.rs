@@ -1,7 +1,6 @@
 //! Stores the operator's policy, and checks pipelines against it.
 
 use longshore_core::journal::Entry;
-use longshore_driver::request::Request;
 use longshore_pipeline::{Pipeline, StepBreach, breaches, parse_policy};
 use longshore_protocol::RunId;
 use longshore_protocol::policy::{FORK_TENANTS, Policy};
@@ -9,7 +8,6 @@ use longshore_protocol::process::blocking;
 use longshore_storage::store::documents::{Collection, Kind};
 use longshore_wire::audit::Action;
 
-use crate::audit::Audited;
 use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::service::Service;
@@ -39,9 +37,8 @@ impl Service {
         let policy = blocking(move || parse_policy("policy.yaml", &text)).await;
         let policy = policy.map_err(|errors| ServiceError::InvalidPolicy(format!("{errors:#}")))?;
         let subject = serde_json::to_string(&policy).map_err(|error| ServiceError::Internal(error.to_string()))?;
-        let entry = Audited { action: Action::SetPolicy, run: None, subject };
         let changes = CurrentPolicy::put((), &policy, None);
-        self.audited(caller, entry, |reply| Request::Documents { changes, reply }).await?;
+        self.save_audited(caller, Action::SetPolicy, subject, changes).await?;
         Ok(policy)
     }
 

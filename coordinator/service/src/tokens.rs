@@ -1,14 +1,12 @@
 //! API tokens and their tenants.
 
 use longshore_documents::accounts::{StoredToken, StoredTokens};
-use longshore_driver::request::Request;
 use longshore_protocol::policy::FORK_TENANTS;
 use longshore_protocol::process::wall_ms;
 use longshore_storage::store::documents::Collection as _;
 use longshore_wire::audit::Action;
 use longshore_wire::tokens::{Grant, NewToken, TokenInfo, TokenList, TokenRequest};
 
-use crate::audit::Audited;
 use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::service::Service;
@@ -50,8 +48,7 @@ impl Service {
         let expires_at_ms = expires_in_ms.map(|ms| now + ms.min(LIFE_MS_MAX));
         let (stored, token) = StoredToken::new(name, Grant { tenant, scopes }, now, expires_at_ms);
         let changes = StoredTokens::put(&stored.info.id, &stored, expires_at_ms.map(|end| end + LISTED_MS));
-        let entry = Audited { action: Action::AddToken, run: None, subject: described(&stored.info) };
-        self.audited(caller, entry, |reply| Request::Documents { changes, reply }).await?;
+        self.save_audited(caller, Action::AddToken, described(&stored.info), changes).await?;
         Ok(NewToken { info: stored.info, token })
     }
 
@@ -66,9 +63,8 @@ impl Service {
     /// Revokes a stored token, which also ends the browser sessions that signed in with it.
     pub async fn revoke_token(&self, caller: &Caller, id: &str) -> Result<(), ServiceError> {
         let stored = self.store.get::<StoredTokens>(id).await?.ok_or(ServiceError::NotFound("token"))?;
-        let entry = Audited { action: Action::RevokeToken, run: None, subject: described(&stored.info) };
         let changes = StoredTokens::delete(id);
-        self.audited(caller, entry, |reply| Request::Documents { changes, reply }).await
+        self.save_audited(caller, Action::RevokeToken, described(&stored.info), changes).await
     }
 }
 
