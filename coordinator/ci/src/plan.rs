@@ -9,7 +9,6 @@ use longshore_documents::repositories::{SecretKey, SecretRules};
 use longshore_inputs::sources::{Archive, Uploaded};
 use longshore_pipeline::{Event, Git, Pipeline, Submission, Triggers, parse_for};
 use longshore_protocol::BlobHash;
-use longshore_protocol::process::blocking;
 use longshore_repositories::git::{CheckedOut, GitError};
 use longshore_service::ServiceError;
 use longshore_service::caller::Caller;
@@ -88,6 +87,7 @@ impl Watcher<'_> {
         let text = file.text.clone();
         let step_statuses = on.step_statuses;
         let planned = self
+            .service
             .while_planning(move || -> Result<_, ServiceError> {
                 let planned = parse_for(&submission, &path, &text);
                 let planned = planned.map_err(|errors| ServiceError::InvalidFile(format!("{errors:#}")))?;
@@ -113,7 +113,7 @@ impl Watcher<'_> {
             }
             (planned, is_unchanged)
         };
-        let (mut planned, is_unchanged) = self.while_planning(compare).await;
+        let (mut planned, is_unchanged) = self.service.while_planning(compare).await;
         if is_unchanged {
             let with_statuses = planned.pipeline.steps.into_iter().filter(|_| step_statuses);
             return Ok(FileResult::Unchanged(with_statuses.map(|step| step.name).collect()));
@@ -127,17 +127,6 @@ impl Watcher<'_> {
         let planned_file = PlannedFile { pipeline: planned.pipeline, sources, name: &file.path(), text: &file.text };
         self.service.submit_planned(ticket, planned_file, hash).await?;
         Ok(FileResult::Submitted { warnings: planned.warnings })
-    }
-
-    /// Runs `work` on a blocking thread, after waiting for the semaphore that limits how many pipeline files are
-    /// planned at once.
-    async fn while_planning<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
-        let permit = Arc::clone(&self.service.planning).acquire_owned().await;
-        blocking(move || {
-            let _permit = permit;
-            work()
-        })
-        .await
     }
 
     async fn archive(&self, trigger: &Trigger, on: &Triggers, last: &mut Option<Checkout>) -> Result<Archive, Problem> {

@@ -50,7 +50,7 @@ pub struct Service {
     url: Arc<str>,
     pub(crate) excerpts: Arc<Excerpts>,
     /// Limits how many pipeline files are planned at once.
-    pub planning: Arc<Semaphore>,
+    pub(crate) planning: Arc<Semaphore>,
     /// The connection to the driver. It is `None` when the service only reads the database file of a past run.
     pub live: Option<Live>,
 }

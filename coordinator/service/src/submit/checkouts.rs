@@ -38,14 +38,23 @@ impl Service {
         self.in_checkout(checkout, whole).await
     }
 
+    /// Runs `work` on a blocking thread, after waiting for the semaphore that limits how many pipeline files are
+    /// planned at once.
+    pub async fn while_planning<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+        let permit = Arc::clone(&self.planning).acquire_owned().await;
+        blocking(move || {
+            let _permit = permit;
+            work()
+        })
+        .await
+    }
+
     async fn in_checkout<T: Send + 'static>(
         &self,
         checkout: Arc<Uploaded>,
         work: impl FnOnce(&Directory) -> Result<T, SourceError> + Send + 'static,
     ) -> Result<T, ServiceError> {
-        let turn = Arc::clone(&self.planning).acquire_owned().await;
-        blocking(move || {
-            let _turn = turn;
+        self.while_planning(move || {
             Ok(checkout.archive.as_ref().ok_or(ServiceError::NotFound("checkout"))?.reading(work)?)
         })
         .await
