@@ -194,13 +194,10 @@ impl Sandboxes {
     pub async fn program_of(&self, target: &Target) -> Result<Program, SandboxError> {
         let record = target.record();
         let place = record.place().ok_or_else(|| SandboxError::unusable(&record))?;
-        match self
-            .repeat(place, &Order { asks_for_program: true, ..order_for(target, place, &record) }, &Call::Ping)
-            .await
-        {
-            Ok((Reply::Program(program), _)) => Ok(program),
-            Ok(_) => Err(SandboxError::unexpected()),
-            Err(error) => Err(self.explain(target, error).await),
+        let order = Order { asks_for_program: true, ..order_for(target, place, &record) };
+        match self.or_explain(target, self.repeat(place, &order, &Call::Ping).await).await? {
+            (Reply::Program(program), _) => Ok(program),
+            _ => Err(SandboxError::unexpected()),
         }
     }
 
@@ -277,14 +274,14 @@ impl Sandboxes {
         Ok(self.ask(sandbox, call).await?.0)
     }
 
-    /// Reads the next frame of a call's response.
-    pub(crate) async fn next_frame(
+    /// Passes on the result of a call, after [explaining](Self::explain) its error.
+    pub(crate) async fn or_explain<T>(
         &self,
         sandbox: &Sandbox,
-        connection: &mut Connection,
-    ) -> Result<Frame, SandboxError> {
-        match connection.frame().await {
-            Ok(frame) => Ok(frame),
+        result: Result<T, CallError>,
+    ) -> Result<T, SandboxError> {
+        match result {
+            Ok(value) => Ok(value),
             Err(error) => Err(self.explain(sandbox, error).await),
         }
     }

@@ -147,7 +147,7 @@ impl Sandboxes {
     ) -> Result<impl Stream<Item = Result<Vec<Change>, SandboxError>> + use<>, SandboxError> {
         let (_, connection) = self.ask(&sandbox, &Call::Watch(watch)).await?;
         Ok(stream::try_unfold((Arc::clone(self), sandbox, connection), async |(sandboxes, sandbox, mut connection)| {
-            match sandboxes.next_frame(&sandbox, &mut connection).await? {
+            match sandboxes.or_explain(&sandbox, connection.frame().await).await? {
                 Frame::Reply(Reply::Changes(changes)) => Ok(Some((changes, (sandboxes, sandbox, connection)))),
                 _ => Err(SandboxError::unexpected()),
             }

@@ -277,9 +277,7 @@ impl Sandboxes {
     async fn run_for(&self, sandbox: &Sandbox, place: &Place, timeout_ms: Millis) -> Result<(), SandboxError> {
         check_timeout(timeout_ms)?;
         let next = lifecycle::next(&sandbox.record(), Event::RunFor { timeout_ms }, wall_ms())?;
-        if let Err(error) = self.tell_all(place, &next, &live(&next)).await {
-            return Err(self.explain(sandbox, error).await);
-        }
+        self.or_explain(sandbox, self.tell_all(place, &next, &live(&next)).await).await?;
         self.update(sandbox, next, DocumentChanges::new()).await
     }
 
@@ -299,9 +297,7 @@ impl Sandboxes {
         // to be sent again when the worker reconnects.
         let next = lifecycle::next(&record, Event::Pause, wall_ms())?;
         self.update(sandbox, next, DocumentChanges::new()).await?;
-        if let Err(error) = self.tell_all(place, &record, &Call::Pause).await {
-            return Err(self.explain(sandbox, error).await);
-        }
+        self.or_explain(sandbox, self.tell_all(place, &record, &Call::Pause).await).await?;
         if keeps_processes { Ok(true) } else { self.store(sandbox).await.map(|()| true) }
     }
 
@@ -320,10 +316,8 @@ impl Sandboxes {
         self.check_launch(&Launch { egress: egress.clone(), ..launch_of(&next) }).await?;
         if next.reach.egress.is_none() && egress.is_some() {
             let too_old = "a worker before 0.4.0 cannot give a sandbox a network after its start";
-            match self.open_network(&place, &next.reach).await {
-                Ok(true) => {}
-                Ok(false) => return Err(SandboxError::Invalid(too_old.to_owned())),
-                Err(error) => return Err(self.explain(sandbox, error).await),
+            if !self.or_explain(sandbox, self.open_network(&place, &next.reach).await).await? {
+                return Err(SandboxError::Invalid(too_old.to_owned()));
             }
         }
         // Express "no network" as an empty allow list. The sandbox then keeps its proxy, so that network access can be
@@ -331,10 +325,8 @@ impl Sandboxes {
         let egress = egress.or_else(|| next.reach.egress.as_ref().map(|_| Egress::Allow(Vec::new())));
         next.reach = Reach { egress, revision: next.reach.revision + 1 };
         self.update(sandbox, next, DocumentChanges::new()).await?;
-        match self.ask_at(&place, &sandbox.record().reach, &Call::Usage).await {
-            Ok(_) => Ok(()),
-            Err(error) => Err(self.explain(sandbox, error).await),
-        }
+        let told = self.ask_at(&place, &sandbox.record().reach, &Call::Usage).await.map(drop);
+        self.or_explain(sandbox, told).await
     }
 
     /// Ends a sandbox at a client's request. Fails if the sandbox has already ended.
