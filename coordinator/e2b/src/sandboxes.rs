@@ -188,11 +188,8 @@ pub(crate) async fn set_timeout(
 ) -> Result<StatusCode, Refusal> {
     let sandbox = existing(&sandboxes, &by, &id).await?;
     let timeout_ms = millis(parse::<Options>(&body)?.timeout);
-    Ok(sandbox
-        .term()
-        .finish(async move { sandboxes.set_timeout(&sandbox, timeout_ms).await })
-        .await
-        .map(|()| StatusCode::NO_CONTENT)?)
+    sandbox.term().finish(async move { sandboxes.set_timeout(&sandbox, timeout_ms).await }).await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 pub(crate) async fn pause(
@@ -239,11 +236,8 @@ pub(crate) async fn set_network(
 ) -> Result<StatusCode, Refusal> {
     let sandbox = existing(&sandboxes, &by, &id).await?;
     let egress = parse::<Network>(&body)?.egress(None)?;
-    Ok(sandbox
-        .term()
-        .finish(async move { sandboxes.set_egress(&sandbox, egress).await })
-        .await
-        .map(|()| StatusCode::NO_CONTENT)?)
+    sandbox.term().finish(async move { sandboxes.set_egress(&sandbox, egress).await }).await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 pub(crate) async fn fork(

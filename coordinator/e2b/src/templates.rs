@@ -147,10 +147,9 @@ pub(crate) async fn upload(
     Path(secret): Path<String>,
     body: Body,
 ) -> Result<StatusCode, Refusal> {
-    Ok(sandboxes
-        .upload(&secret, body_limit::incoming(Body::from_stream(gzip::decoded(body, gzip::Encoding::Detect))))
-        .await
-        .map(|()| StatusCode::OK)?)
+    let tar = Body::from_stream(gzip::decoded(body, gzip::Encoding::Detect));
+    sandboxes.upload(&secret, body_limit::incoming(tar)).await?;
+    Ok(StatusCode::OK)
 }
 
 pub(crate) async fn start(
@@ -176,12 +175,9 @@ pub(crate) async fn start(
     let only_sleeps = |text: &String| text.strip_prefix("sleep ").is_some_and(|seconds| seconds.parse::<f64>().is_ok());
     let ready = start.ready_cmd.filter(|it| !only_sleeps(it));
     let background = start.start_cmd.filter(|it| !it.is_empty()).map(|start| StartCommand { start, ready });
-    Ok(sandboxes
-        .term()
-        .await?
-        .finish(async move { sandboxes.start_build(&by, build, recipe, background).await })
-        .await
-        .map(|()| StatusCode::ACCEPTED)?)
+    let term = sandboxes.term().await?;
+    term.finish(async move { sandboxes.start_build(&by, build, recipe, background).await }).await?;
+    Ok(StatusCode::ACCEPTED)
 }
 
 async fn action(sandboxes: &Sandboxes, tenant: &str, step: Step) -> Result<Action, Refusal> {
@@ -295,11 +291,8 @@ async fn remove_some(
     tags: Option<Vec<String>>,
 ) -> Result<StatusCode, Refusal> {
     let unknown = not_found(&name);
-    let existed = sandboxes
-        .term()
-        .await?
-        .finish(async move { sandboxes.remove_templates(&tenant, &name, tags.as_deref()).await })
-        .await?;
+    let term = sandboxes.term().await?;
+    let existed = term.finish(async move { sandboxes.remove_templates(&tenant, &name, tags.as_deref()).await }).await?;
     existed.then_some(StatusCode::NO_CONTENT).ok_or(unknown)
 }
 
