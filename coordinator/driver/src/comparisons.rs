@@ -32,7 +32,7 @@ impl Comparisons {
     pub(crate) fn start(&self, comparison: Comparison, blobs: Blobs, tasks: &TaskHandles) {
         let turns = Arc::clone(&self.0);
         let writer = tasks.reports.clone();
-        tasks.tracker.spawn(tasks.stop.clone().run_until_cancelled_owned(async move {
+        tasks.spawn(async move {
             let _turn = turns.acquire().await;
             let update =
                 Update::load(&comparison.survey, &comparison.sources, |(hash, bytes)| read(&blobs, hash, bytes));
@@ -42,7 +42,7 @@ impl Comparisons {
             };
             // Ignore a send error, which occurs only when this coordinator has stopped leading.
             let _ = writer.send(TaskResult::Compared { comparison: Box::new(comparison), obstacle }).await;
-        }));
+        });
     }
 }
 

@@ -1,10 +1,9 @@
 //! Consumes the three queues through which workers send events, heartbeats and output.
 
-use std::time::Duration;
-
 use futures_util::FutureExt;
 use longshore_protocol::broker::{Broker, BrokerError, Consumer, Delivery};
 use longshore_protocol::topology::Topology;
+use longshore_storage::store::epoch::RENEW;
 use tokio::sync::mpsc;
 
 use crate::SHARD;
@@ -84,12 +83,7 @@ impl Deliveries {
 
 /// Declares the coordinator's queues and consumes them; retries until the broker allows it. A worker that publishes to
 /// them earlier loses its channel, because the exchange does not exist yet.
-pub(crate) async fn consume(
-    broker: &dyn Broker,
-    topology: &Topology,
-    backoff: Duration,
-    connected: &mpsc::Sender<[Consumer; 3]>,
-) {
+pub(crate) async fn consume(broker: &dyn Broker, topology: &Topology, connected: &mpsc::Sender<[Consumer; 3]>) {
     loop {
         let consuming = async {
             broker.declare(&topology.of_coordinator(SHARD)).await?;
@@ -102,6 +96,6 @@ pub(crate) async fn consume(
             Ok(consumers) => return drop(connected.send(consumers).await),
             Err(error) => tracing::error!(%error, "cannot consume the broker's queues; retrying"),
         }
-        tokio::time::sleep(backoff).await;
+        tokio::time::sleep(RENEW).await;
     }
 }

@@ -48,7 +48,7 @@ impl LogCopies {
     }
 
     pub(crate) fn add(&mut self, follower: AttemptId, log: AttemptId, tasks: &TaskHandles) {
-        let closed = tasks.stop.child_token();
+        let closed = tasks.term.ended.child_token();
         self.open.insert((follower.execution, follower.attempt), (log.run, closed.clone().drop_guard()));
         self.new.push((follower, log, closed));
     }
@@ -76,9 +76,8 @@ impl LogCopies {
             // gets a gap.
             let store = other.unwrap_or_else(|| Arc::clone(&shared.store));
             let copy = LogCopy { shared: shared.clone(), store, follower, log, may_retry, whole: true };
-            tasks
-                .tracker
-                .spawn(closed.run_until_cancelled_owned(copy.run(Arc::clone(&self.pieces), tasks.reports.clone())));
+            let copying = copy.run(Arc::clone(&self.pieces), tasks.reports.clone());
+            tasks.term.tasks.spawn(closed.run_until_cancelled_owned(copying));
         }
     }
 }

@@ -10,16 +10,15 @@ use std::time::Duration;
 
 use longshore_core::journal::JobQueue;
 use longshore_protocol::backoff::Backoff;
-use longshore_protocol::broker::{Broker, Outgoing, PublishError};
+use longshore_protocol::broker::{Outgoing, PublishError};
 use longshore_protocol::process::watch;
-use longshore_protocol::topology::Topology;
+use longshore_storage::store::StoreError;
 use longshore_storage::store::batch::{OutboxAbout, OutboxRow};
-use longshore_storage::store::{Store, StoreError};
 use tokio::sync::mpsc;
 
+use crate::Shared;
 use crate::inputs::TaskResult;
 use crate::job_queues::broker_queue;
-use crate::{LeaderLease, Shared};
 
 /// How many messages are published before waiting for the broker's confirmations. The batch is large enough to hide the
 /// round trip, and small enough to send again quickly after a lost connection.
@@ -60,12 +59,8 @@ impl NewestRows {
 
 /// Publishes the outbox during one term of leadership.
 pub(crate) struct Publisher {
-    broker: Arc<dyn Broker>,
-    topology: Topology,
-    store: Arc<dyn Store>,
+    shared: Shared,
     newest_rows: watch::Receiver<NewestRows>,
-    /// Only the leader may publish (P21).
-    lease: LeaderLease,
     reports: mpsc::Sender<TaskResult>,
     /// The pools' job queues that this publisher has already declared on the broker.
     declared: BTreeSet<JobQueue>,
@@ -81,15 +76,11 @@ enum OutboxError {
 
 impl Publisher {
     pub(crate) fn new(
-        shared: &Shared,
+        shared: Shared,
         newest_rows: watch::Receiver<NewestRows>,
         reports: mpsc::Sender<TaskResult>,
     ) -> Self {
-        let broker = shared.broker.clone();
-        let topology = shared.topology.clone();
-        let store = shared.store.clone();
-        let lease = shared.leader_lease.clone();
-        Self { broker, topology, store, newest_rows, lease, reports, declared: BTreeSet::new() }
+        Self { shared, newest_rows, reports, declared: BTreeSet::new() }
     }
 
     /// Publishes the outbox's messages to the broker, until this future is dropped or the writer task has stopped.
@@ -125,12 +116,13 @@ impl Publisher {
         } else if newest.after == last && !newest.rows.is_empty() {
             newest.rows.to_vec()
         } else {
-            self.store.outbox_after(last, BATCH).await?
+            self.shared.store.outbox_after(last, BATCH).await?
         };
         let Some(published) = rows.last().map(|row| row.id) else { return Ok(None) };
         self.declare_pools(&rows).await?;
-        self.lease.wait_until_valid().await;
-        match self.broker.publish(messages(&rows)).await {
+        // Only the leader may publish (P21).
+        self.shared.leader_lease.wait_until_valid().await;
+        match self.shared.broker.publish(messages(&rows)).await {
             Ok(()) => self.report(rows.into_iter().map(confirmed).collect()).await,
             Err(PublishError::Returned { .. }) => {
                 // Declare the pools' queues again: the broker keeps returning jobs whose queue was deleted.
@@ -147,8 +139,8 @@ impl Publisher {
     /// message twice is harmless (P3).
     async fn publish_one_by_one(&self, rows: Vec<OutboxRow>) -> Result<(), OutboxError> {
         for row in rows {
-            self.lease.wait_until_valid().await;
-            match self.broker.publish(vec![message(&row)]).await {
+            self.shared.leader_lease.wait_until_valid().await;
+            match self.shared.broker.publish(vec![message(&row)]).await {
                 Ok(()) => self.report(vec![confirmed(row)]).await,
                 Err(PublishError::Returned { address, .. }) => {
                     tracing::info!(?address, "a message was returned: its queue does not exist");
@@ -168,7 +160,8 @@ impl Publisher {
                 && queue.is_of_pool()
                 && !self.declared.contains(queue)
             {
-                self.broker.declare(&[broker_queue(&self.topology, queue)]).await.map_err(PublishError::from)?;
+                let queues = [broker_queue(&self.shared.topology, queue)];
+                self.shared.broker.declare(&queues).await.map_err(PublishError::from)?;
                 self.declared.insert(queue.clone());
             }
         }

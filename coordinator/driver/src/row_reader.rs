@@ -68,7 +68,7 @@ impl RowReader {
         let reader = self.clone();
         let shared = shared.clone();
         let writer = tasks.reports.clone();
-        tasks.tracker.spawn(tasks.stop.clone().run_until_cancelled_owned(async move {
+        tasks.spawn(async move {
             let mut tries = 1;
             let answer = loop {
                 match reader.answer(&shared, &wanted).await {
@@ -87,7 +87,7 @@ impl RowReader {
             // Ignore a send error, which means that this coordinator has stopped leading. The next leader requests the
             // rows again.
             drop(writer.send(TaskResult::Rows { by, answer }).await);
-        }));
+        });
     }
 
     async fn answer(&self, shared: &Shared, wanted: &RowsWanted) -> Result<RowsAnswer, ReadError> {

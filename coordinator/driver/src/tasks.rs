@@ -1,26 +1,22 @@
 //! Starts the leader's background tasks, and connects them to the writer through channels.
 
-use std::pin::Pin;
-
 use longshore_documents::webhooks::StoredWebhook;
 use longshore_protocol::Epoch;
 use longshore_protocol::broker::Consumer;
-use longshore_protocol::process::{Tasks, watch};
-use longshore_storage::store::epoch::RENEW;
+use longshore_protocol::process::watch;
 use tokio::sync::{mpsc, oneshot};
-use tokio_util::sync::CancellationToken;
 
 use crate::deliveries::{Deliveries, consume};
 use crate::inputs::{REPORTS_MAX, TaskResult};
 use crate::job_queues::{LengthRequest, report_lengths};
+use crate::leadership::Term;
 use crate::outbox::{NewestRows, Publisher};
 use crate::webhook_sender::WebhookSender;
 use crate::{Shared, lease_clock};
 
 /// The writer's side of the channels to the tasks, and what it needs to start more tasks.
 pub(crate) struct TaskHandles {
-    pub(crate) tracker: Tasks,
-    pub(crate) stop: CancellationToken,
+    pub(crate) term: Term,
     /// The channel on which tasks send their results to the writer.
     pub(crate) reports: mpsc::Sender<TaskResult>,
     /// The newest rows of the outbox, for the publisher.
@@ -31,6 +27,13 @@ pub(crate) struct TaskHandles {
     pub(crate) length_requests: mpsc::Sender<Vec<LengthRequest>>,
     /// The current list of webhooks, for the webhook sender.
     pub(crate) webhooks: watch::Sender<Vec<StoredWebhook>>,
+}
+
+impl TaskHandles {
+    /// Starts a task that is cancelled when the term ends.
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.term.tasks.spawn(self.term.ended.clone().run_until_cancelled_owned(task));
+    }
 }
 
 /// The running tasks.
@@ -45,13 +48,7 @@ pub(crate) struct Started {
 /// Starts the tasks of a leader's term. `newest_row` is the last row of the outbox.
 ///
 /// P21: nothing is consumed or published before the term's first transaction has proved that this process leads.
-pub(crate) fn start(
-    shared: &Shared,
-    epoch: Epoch,
-    newest_row: i64,
-    tracker: &Tasks,
-    stop: &CancellationToken,
-) -> Started {
+pub(crate) fn start(shared: &Shared, epoch: Epoch, newest_row: i64, term: &Term) -> Started {
     let (reports, reports_received) = mpsc::channel(REPORTS_MAX);
     let (newest_rows, newest_rows_seen) = watch::channel(NewestRows::recovered(newest_row));
     let (begun, begins) = oneshot::channel();
@@ -59,33 +56,24 @@ pub(crate) fn start(
     // A capacity of one is enough: queues are measured one round at a time, and the consumers are sent only once.
     let (length_requests, looks_ordered) = mpsc::channel(1);
     let (connected, connecting) = mpsc::channel(1);
-    let spawn = |task: Pin<Box<dyn Future<Output = ()> + Send>>| {
-        let stop = stop.clone();
-        tracker.spawn(async move {
-            stop.run_until_cancelled(task).await;
-        });
-    };
-    spawn(Box::pin(Publisher::new(shared, newest_rows_seen, reports.clone()).run()));
-    spawn(Box::pin(consume_and_tick(shared.clone(), epoch, begins, connected, tick_returned_seen)));
-    let broker = shared.broker.clone();
-    let topology = shared.topology.clone();
-    spawn(Box::pin(report_lengths(broker, topology, looks_ordered, reports.clone())));
     let (webhooks, webhooks_seen) = watch::channel(Vec::new());
-    if shared.deliver_webhooks {
-        // Start the webhook sender without waiting for the new leader's first transaction, because duplicate deliveries
-        // are allowed.
-        let sender = WebhookSender { store: shared.store.clone(), feed: shared.feed.clone(), reports: reports.clone() };
-        spawn(Box::pin(sender.run(webhooks_seen)));
-    }
     let handles = TaskHandles {
-        tracker: tracker.clone(),
-        stop: stop.clone(),
-        reports,
+        term: term.clone(),
+        reports: reports.clone(),
         newest_rows,
         tick_returned,
         length_requests,
         webhooks,
     };
+    handles.spawn(Publisher::new(shared.clone(), newest_rows_seen, reports.clone()).run());
+    handles.spawn(consume_and_tick(shared.clone(), epoch, begins, connected, tick_returned_seen));
+    handles.spawn(report_lengths(shared.broker.clone(), shared.topology.clone(), looks_ordered, reports.clone()));
+    if shared.deliver_webhooks {
+        // Start the webhook sender without waiting for the new leader's first transaction, because duplicate deliveries
+        // are allowed.
+        let sender = WebhookSender { store: shared.store.clone(), feed: shared.feed.clone(), reports };
+        handles.spawn(sender.run(webhooks_seen));
+    }
     Started { handles, deliveries: Deliveries::new(connecting), reports: reports_received, begun }
 }
 
@@ -101,7 +89,7 @@ async fn consume_and_tick(
     let mut paused = shared.paused.clone();
     // Send no ticks while the coordinator is paused by a full disk, so that no lease expires meanwhile (P8).
     if begins.await.is_ok() && paused.wait_for(|paused| !*paused).await.is_ok() {
-        consume(&*shared.broker, &shared.topology, RENEW, &connected).await;
+        consume(&*shared.broker, &shared.topology, &connected).await;
         lease_clock::send_ticks(shared, epoch, tick_returned).await;
     }
 }

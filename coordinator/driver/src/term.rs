@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use longshore_protocol::Epoch;
-use longshore_protocol::process::Tasks;
 use longshore_storage::store::epoch::RENEW;
 use longshore_storage::store::{Store, StoreError};
 use tokio::sync::mpsc;
@@ -27,25 +26,24 @@ pub async fn lead(
     shutdown: &CancellationToken,
 ) -> Result<(), TermError> {
     let term = Term::new(shutdown.child_token());
-    term.lasting_for(Box::pin(run_term(shared, epoch, commands, &term.tasks, &term.ended))).await
+    term.lasting_for(Box::pin(run_term(shared, epoch, commands, &term))).await
 }
 
 async fn run_term(
     shared: Shared,
     epoch: Epoch,
     commands: &mut mpsc::Receiver<Request>,
-    tasks: &Tasks,
-    stop: &CancellationToken,
+    term: &Term,
 ) -> Result<(), TermError> {
     // Keep renewing the epoch (the claim to leadership) during recovery. Replaying a long journal takes longer than the
     // epoch takes to expire: without renewals, two coordinators would take the epoch from each other for ever. If the
     // epoch is lost anyway, the first transaction fails.
-    let recovering = stop.child_token();
-    tasks.spawn(recovering.clone().run_until_cancelled_owned(renew(shared.store.clone(), epoch)));
-    let begun = begin(shared, epoch, commands, tasks, stop).await.map_err(unreadable);
+    let recovering = term.ended.child_token();
+    term.tasks.spawn(recovering.clone().run_until_cancelled_owned(renew(shared.store.clone(), epoch)));
+    let begun = begin(shared, epoch, commands, term).await.map_err(unreadable);
     recovering.cancel();
     let (writer, inputs) = begun?;
-    process_batches(writer, inputs, stop).await
+    process_batches(writer, inputs, &term.ended).await
 }
 
 /// Reads the state that the previous leader saved, starts the tasks and saves the first transaction.
@@ -53,11 +51,10 @@ async fn begin<'a>(
     shared: Shared,
     epoch: Epoch,
     commands: &'a mut mpsc::Receiver<Request>,
-    tasks: &Tasks,
-    stop: &CancellationToken,
+    term: &Term,
 ) -> Result<(Writer, Inputs<'a>), TermError> {
     let recovered = recover(&shared).await?;
-    let Started { handles, deliveries, reports, begun } = start(&shared, epoch, recovered.counters.outbox, tasks, stop);
+    let Started { handles, deliveries, reports, begun } = start(&shared, epoch, recovered.counters.outbox, term);
     let mut writer = Writer::new(shared, epoch, recovered, handles);
     writer.begin().await?;
     // Ignore a send error, which means that this coordinator has stopped leading.

@@ -50,10 +50,8 @@ impl Writer {
     fn dead_letter(&self, delivery: Delivery, reason: Unreadable) {
         let broker = self.shared.broker.clone();
         let topology = self.shared.topology.clone();
-        let stop = self.tasks.stop.clone();
-        self.tasks.tracker.spawn(async move {
-            let moved = dead_letter(&*broker, &topology, delivery, &reason);
-            if let Some(Err(error)) = stop.run_until_cancelled(moved).await {
+        self.tasks.spawn(async move {
+            if let Err(error) = dead_letter(&*broker, &topology, delivery, &reason).await {
                 tracing::warn!(%error, "cannot dead-letter an unreadable message; the broker delivers it again");
             }
         });

@@ -156,15 +156,11 @@ impl Writer {
             let store = self.shared.store.clone();
             let files = self.shared.chunks.clone();
             let reports = self.tasks.reports.clone();
-            let stop = self.tasks.stop.clone();
-            self.tasks.tracker.spawn(async move {
-                let sealing = async {
-                    let chunks = files.seal(&*store, &order).await;
-                    // Ignore a send error, which means that this coordinator has stopped leading. The log stays open,
-                    // and the next leader moves its lines into chunk files.
-                    drop(reports.send(TaskResult::Sealed { claim: order.claim, chunks }).await);
-                };
-                stop.run_until_cancelled(sealing).await;
+            self.tasks.spawn(async move {
+                let chunks = files.seal(&*store, &order).await;
+                // Ignore a send error, which means that this coordinator has stopped leading. The log stays open,
+                // and the next leader moves its lines into chunk files.
+                drop(reports.send(TaskResult::Sealed { claim: order.claim, chunks }).await);
             });
         }
     }
