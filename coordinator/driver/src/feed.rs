@@ -19,7 +19,7 @@ pub struct Feed {
     /// The consumers that are waiting for documents.
     documents: Mutex<BTreeMap<Subject, watch::Sender<()>>>,
     /// Unfinished lines, by log.
-    partials: Mutex<BTreeMap<LogKey, Vec<Partial>>>,
+    partials: Mutex<BTreeMap<AttemptId, Vec<Partial>>>,
 }
 
 /// The kind of stored change that a queue's [consumer](crate::queue::Consumer) subscribes to.
@@ -34,8 +34,6 @@ pub enum Subject {
     /// New commit statuses for the repository with this id.
     Statuses(String),
 }
-
-type LogKey = (RunId, ExecutionId, Attempt);
 
 /// The beginning of a line that has not ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -115,13 +113,13 @@ impl Feed {
                 data: LineData(run.bytes.clone()),
             },
         };
-        self.partials.lock().insert(key(claim), partials.iter().map(partial).collect());
+        self.partials.lock().insert(claim.clone(), partials.iter().map(partial).collect());
     }
 
     /// Stops showing a log's unfinished lines. Call this before readers can see the completed line or the end of the
     /// log.
     pub(crate) fn hide(&self, claim: &AttemptId) {
-        self.partials.lock().remove(&key(claim));
+        self.partials.lock().remove(claim);
     }
 
     /// Hides all unfinished lines. Call this when the process loses leadership, and so stops receiving output.
@@ -131,16 +129,12 @@ impl Feed {
 
     /// The unfinished lines of the selected logs.
     pub fn partials(&self, of: &Selection) -> Vec<Partial> {
-        let first = (of.run, ExecutionId(uuid::Uuid::nil()), Attempt(0));
+        let first = AttemptId { run: of.run, execution: ExecutionId(uuid::Uuid::nil()), attempt: Attempt(0) };
         let partials = self.partials.lock();
-        let of_run = partials.range(first..).take_while(|((run, ..), _)| *run == of.run);
-        let selected = of_run.filter(|((_, execution, attempt), _)| {
+        let of_run = partials.range(first..).take_while(|(claim, _)| claim.run == of.run);
+        let selected = of_run.filter(|(AttemptId { execution, attempt, .. }, _)| {
             of.execution.is_none_or(|wanted| wanted == *execution) && of.attempt.is_none_or(|wanted| wanted == *attempt)
         });
         selected.flat_map(|(_, partials)| partials).cloned().collect()
     }
-}
-
-fn key(claim: &AttemptId) -> LogKey {
-    (claim.run, claim.execution, claim.attempt)
 }

@@ -6,8 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use longshore_core::NotRetried;
 use longshore_core::journal::{CacheChange, CacheKey, Entry, ImageName, PinChange, RowsWanted, SecretsWanted};
 use longshore_protocol::broker::Delivery;
+use longshore_protocol::event::AttemptId;
 use longshore_protocol::output::Offsets;
-use longshore_protocol::{Attempt, ExecutionId, RunId};
+use longshore_protocol::{ExecutionId, RunId};
 use longshore_storage::store::batch::Batch;
 use tokio::sync::oneshot;
 
@@ -39,7 +40,7 @@ pub(super) struct Changes {
     /// New bytes of output.
     pub(super) output: Offsets,
     /// Logs whose unfinished lines changed.
-    pub(super) partials: BTreeSet<(RunId, ExecutionId, Attempt)>,
+    pub(super) partials: BTreeSet<AttemptId>,
     pub(super) replies: Replies,
     /// Messages to acknowledge.
     pub(super) acks: Vec<Delivery>,

@@ -31,7 +31,7 @@ use longshore_core::journal::{Effect, Entry, Input, Millis};
 use longshore_core::{Core, Decision};
 use longshore_protocol::control::ControlMessage;
 use longshore_protocol::event::AttemptId;
-use longshore_protocol::{Attempt, Epoch, ExecutionId, RunId, wire};
+use longshore_protocol::{Epoch, ExecutionId, wire};
 use longshore_storage::logs::open_logs::OpenLogs;
 use longshore_storage::store::StoreError;
 use longshore_storage::store::batch::{NewLog, OutboxAbout, OutboxRow};
@@ -71,7 +71,7 @@ pub(crate) struct Writer {
     confirmed: Vec<i64>,
     /// Attempts whose output came before the worker's `accepted` event. The writer asks for that output again as soon
     /// as it learns which worker has accepted the attempt.
-    early: BTreeSet<(RunId, ExecutionId, Attempt)>,
+    early: BTreeSet<AttemptId>,
     ticks: ReturnedTicks,
     open_steps: OpenSteps,
     rows: OpenRows,
@@ -266,8 +266,8 @@ impl Writer {
                 self.begin_log(&claim, changes);
                 self.copies.add(claim, log.clone(), &self.tasks);
             }
-            Entry::Accepted { run, execution, attempt, .. } if self.early.remove(&(*run, *execution, *attempt)) => {
-                claimed = Some(AttemptId { run: *run, execution: *execution, attempt: *attempt });
+            Entry::Accepted { run, execution, attempt, .. } => {
+                claimed = self.early.take(&AttemptId { run: *run, execution: *execution, attempt: *attempt });
             }
             Entry::Joined { .. } | Entry::WorkerReturned { .. } | Entry::LeaseEnded { .. } => {
                 changes.workers_changed = true;
@@ -281,7 +281,6 @@ impl Writer {
             | Entry::EventsProcessed { .. }
             | Entry::Evaluated { .. }
             | Entry::Dispatched { .. }
-            | Entry::Accepted { .. }
             | Entry::Started { .. }
             | Entry::Ended { .. }
             | Entry::Retried { .. }

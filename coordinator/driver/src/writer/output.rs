@@ -21,7 +21,7 @@ impl Writer {
             OutputCheck::Early => {
                 metrics::counter!("longshore_output_early_total").increment(1);
                 if self.early.len() < EARLY_MAX {
-                    self.early.insert((claim.run, claim.execution, claim.attempt));
+                    self.early.insert(claim);
                 }
             }
             OutputCheck::Stale => count_fenced("output"),
@@ -38,7 +38,7 @@ impl Writer {
             self.shared.feed.hide(&claim);
         }
         if added.ended_partial || !partial.is_empty() {
-            changes.partials.insert((claim.run, claim.execution, claim.attempt));
+            changes.partials.insert(claim.clone());
         }
         let gap = !self.logs.set_partial(&claim, partial) || added.gap;
         for stream in [Stream::Stdout, Stream::Stderr] {

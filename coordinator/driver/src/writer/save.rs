@@ -7,7 +7,6 @@ use futures_util::future::join_all;
 use longshore_core::journal::Entry;
 use longshore_protocol::RunId;
 use longshore_protocol::broker::Delivery;
-use longshore_protocol::event::AttemptId;
 use longshore_protocol::output::Stream;
 use longshore_storage::store::StoreError;
 use longshore_storage::store::batch::{Batch, RunRow, StepRow};
@@ -109,10 +108,9 @@ impl Writer {
     /// Wakes the streams of changed runs. Unfinished lines are shown first, now that everything before them is
     /// readable.
     fn wake_readers(&self, changes: &Changes) {
-        for (run, execution, attempt) in &changes.partials {
-            let claim = AttemptId { run: *run, execution: *execution, attempt: *attempt };
-            if let Some(step) = self.core.log_name(&claim) {
-                self.shared.feed.show(&claim, &step, self.logs.partial(&claim));
+        for claim in &changes.partials {
+            if let Some(step) = self.core.log_name(claim) {
+                self.shared.feed.show(claim, &step, self.logs.partial(claim));
             }
         }
         let batch = &changes.batch;
@@ -120,7 +118,7 @@ impl Writer {
         let runs = batch.runs.iter().map(|row| row.summary.run);
         let log_rows = batch.log_rows.iter().map(|row| row.claim.run);
         let log_ends = batch.log_ends.iter().map(|end| end.claim.run);
-        let partials = changes.partials.iter().map(|(run, ..)| *run);
+        let partials = changes.partials.iter().map(|claim| claim.run);
         let changed: BTreeSet<RunId> = steps.chain(runs).chain(log_rows).chain(log_ends).chain(partials).collect();
         self.shared.feed.saved(changed);
     }
@@ -144,7 +142,7 @@ impl Writer {
         // Remove the run's attempts from `early`, the bounded set of attempts whose output arrived before a worker
         // claimed them. Otherwise, attempts that are never claimed would fill the set, and the early output of other
         // attempts could no longer be requested again at once.
-        self.early.retain(|(early, ..)| *early != run);
+        self.early.retain(|early| early.run != run);
         self.open_steps.forget(run);
         self.usage.forget(run);
     }
