@@ -1,6 +1,6 @@
 //! The coordinator's metrics. They are counted from saved journal entries, never on replay.
 
-use longshore_core::journal::{End, Entry, RetryCause};
+use longshore_core::journal::{End, Entry};
 use longshore_core::view::{AttemptView, StepPhase, Waited};
 use longshore_protocol::broker::DEAD_LETTERS_METRIC;
 use longshore_protocol::event::AttemptResult;
@@ -209,16 +209,7 @@ pub(crate) fn entry_saved(entry: &Entry) {
             metrics::counter!("longshore_steps_total", "outcome" => outcome.word()).increment(1);
         }
         Entry::Retried { because, .. } => {
-            let cause = match because {
-                RetryCause::Infra => "infra",
-                RetryCause::Gone => "gone",
-                RetryCause::User => "user",
-                RetryCause::Lineage => "lineage",
-                RetryCause::HandedBack => "handed_back",
-                RetryCause::GoVoid => "go_void",
-                RetryCause::RateLimited => "rate_limited",
-                RetryCause::Control => "control",
-            };
+            let cause: &'static str = because.into();
             metrics::counter!("longshore_retries_total", "cause" => cause).increment(1);
         }
         Entry::FilesLost { .. } => metrics::counter!("longshore_lefts_lost_total").increment(1),

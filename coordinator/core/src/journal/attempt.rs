@@ -94,8 +94,9 @@ pub enum End {
 }
 
 /// Why a step gets another attempt.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema, strum::IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum RetryCause {
     /// The infrastructure failed. This counts against the limit on infrastructure retries.
     Infra,
