@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::{fs, io};
 
+use longshore_protocol::files::unless_missing;
 use longshore_protocol::process::blocking;
 
 /// Deletes a directory with its contents, if it exists. A failure is logged.
@@ -18,9 +19,7 @@ pub(super) async fn remove_file(file: &Path) {
 
 /// Logs why `path` could not be deleted, unless it was already gone.
 pub(super) fn log_failure(path: &Path, removed: io::Result<()>) {
-    if let Err(error) = removed
-        && error.kind() != io::ErrorKind::NotFound
-    {
+    if let Err(error) = unless_missing(removed) {
         tracing::warn!(%error, path = %path.display(), "cannot delete files of a repository");
     }
 }
