@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use longshore_protocol::files::unless_missing;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::files::replace_file;
@@ -106,7 +106,7 @@ impl RecordLog {
 
     /// The current records.
     pub(crate) fn records(&self) -> Records {
-        self.queue().records.clone()
+        self.queue.lock().records.clone()
     }
 
     /// Appends an entry. It is in the file when this returns `Ok`; after an error it may be there too. If this future
@@ -114,7 +114,7 @@ impl RecordLog {
     pub(crate) async fn append(&self, entry: Entry, durable: Durable) -> io::Result<()> {
         let (answer, mut answered) = oneshot::channel();
         {
-            let mut queue = self.queue();
+            let mut queue = self.queue.lock();
             frame(&entry, &mut queue.frames);
             queue.sync |= durable == Durable::Host;
             queue.records.apply(entry);
@@ -129,10 +129,6 @@ impl RecordLog {
         let queue = Arc::clone(&self.queue);
         longshore_protocol::process::blocking(move || file.write(&queue)).await;
         answered.await.unwrap_or_else(|_| Err(io::Error::other("the records are closed")))
-    }
-
-    fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock()
     }
 }
 

@@ -11,7 +11,7 @@ use longshore_protocol::process::Tasks;
 use longshore_protocol::pull::{ImageKey, ImageRules, PinnedImage, with_digest};
 use longshore_protocol::transfer::{Fetch, Push, Transfer, TransferEnd, TransferFault};
 use longshore_protocol::{RunId, SnapshotId};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -68,7 +68,7 @@ impl<E: Engine> Orders<E> {
     /// Starts a task for the coordinator's request, unless the same request is already in progress. Returns
     /// immediately.
     pub(crate) fn start(self: &Arc<Self>, order: Order) {
-        let mut unanswered = self.unanswered();
+        let mut unanswered = self.unanswered.lock();
         if unanswered.len() == ORDERS_MAX || unanswered.contains(&order) {
             return;
         }
@@ -86,7 +86,7 @@ impl<E: Engine> Orders<E> {
             let _permit = this.answers.acquire().await;
             // Mark the request as finished before answering. The coordinator may send the same request again at once,
             // and it must not be dropped as a duplicate.
-            this.unanswered().retain(|other| *other != order);
+            this.unanswered.lock().retain(|other| *other != order);
             let _ = this.shared.context.reporter.send(event).await.await;
         });
     }
@@ -137,10 +137,6 @@ impl<E: Engine> Orders<E> {
 
     fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         self.tasks.spawn(self.shared.context.shutdown.flushing.clone().run_until_cancelled_owned(work));
-    }
-
-    fn unanswered(&self) -> MutexGuard<'_, Vec<Order>> {
-        self.unanswered.lock()
     }
 }
 

@@ -9,7 +9,7 @@ use futures_util::future::{BoxFuture, FutureExt, Shared};
 use longshore_engine::layers::{Layered, RegistryAccess};
 use longshore_engine::{EngineError, HostCache, Image};
 use longshore_protocol::features::Build;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use super::pull::{IfPresent, Puller};
 use super::reference::{Reference, is_image_id};
@@ -126,7 +126,8 @@ impl Images {
             if found.is_none() || !self.verification.is_on() {
                 return Ok(found);
             }
-            let pull = self.pulls().iter().find(|((pulled, _), _)| pulled == reference).map(|(_, pull)| pull.clone());
+            let pull =
+                self.pulls.lock().iter().find(|((pulled, _), _)| pulled == reference).map(|(_, pull)| pull.clone());
             let Some(pull) = pull else { return Ok(found) };
             drop(pull.await);
         }
@@ -140,7 +141,7 @@ impl Images {
             let task = tokio::spawn(self.clone().pull_and_forget(reference, if_present));
             async move { task.await.unwrap_or_else(|error| Err(panicked(&error))) }.boxed().shared()
         };
-        let pull = self.pulls().entry(key).or_insert_with(begin).clone();
+        let pull = self.pulls.lock().entry(key).or_insert_with(begin).clone();
         // Each caller may have written the reference differently, so the error quotes the caller's own spelling.
         pull.await.map_err(|mut error| {
             if let EngineError::NoImage { reference, .. } | EngineError::RateLimited { reference, .. } = &mut error {
@@ -152,7 +153,7 @@ impl Images {
 
     async fn pull_and_forget(self, reference: Reference, if_present: IfPresent) -> Result<Image, EngineError> {
         let answer = self.pull_and_repair(&reference, if_present).await;
-        self.pulls().remove(&(reference, if_present));
+        self.pulls.lock().remove(&(reference, if_present));
         answer
     }
 
@@ -168,10 +169,6 @@ impl Images {
             return Ok(image);
         }
         pulled
-    }
-
-    fn pulls(&self) -> MutexGuard<'_, HashMap<(Reference, IfPresent), Pull>> {
-        self.pulls.lock()
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use longshore_engine::ContainerName;
 use longshore_engine::namespace_metrics::{ASKED, DISCARDED, POOLED, REUSED};
 use longshore_protocol::process::{blocking, watch};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::holder::{Holder, Holders, Use};
@@ -21,7 +21,7 @@ use crate::supervised::Supervisors;
 pub(crate) struct Namespaces {
     pub(super) containers: Holders,
     pub(super) supervisors: Arc<Supervisors>,
-    state: Mutex<PoolState>,
+    pub(super) state: Mutex<PoolState>,
     /// Notified when a namespace must be made or removed.
     pub(super) changed: Notify,
     /// Locked while a namespace is being created or removed, so that [`end`](Self::end) never interrupts either.
@@ -81,7 +81,7 @@ impl Namespaces {
             // returned clean, even if the worker crashes.
             let lives = blocking(move || record::erase(&records, number).is_ok() && process.lives()).await;
             self.count();
-            let mut state = self.state();
+            let mut state = self.state.lock();
             let holder = state.holders.get_mut(&number)?;
             if lives {
                 metrics::counter!(ASKED, "result" => "kept").increment(1);
@@ -100,13 +100,13 @@ impl Namespaces {
 
     /// Whether the pool has already searched the Engine for its containers. Before that, the pool has no namespaces.
     pub(crate) fn has_begun(&self) -> bool {
-        self.state().next > 0
+        self.state.lock().next > 0
     }
 
     /// Chooses a free namespace and marks it as used. Prefers a namespace that this tenant has used before, and
     /// otherwise takes one that was never used.
     fn choose(&self, tenant: &str, container: &ContainerName) -> Option<(u32, Process, PathBuf)> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let records = state.records.clone()?;
         let mut free: Vec<_> = state.holders.iter_mut().filter(|(_, holder)| holder.usage == Use::Free).collect();
         let of = |owner: Option<&str>| free.iter().position(|(_, holder)| holder.tenant.as_deref() == owner);
@@ -126,7 +126,7 @@ impl Namespaces {
     /// Whether this container uses a pooled namespace.
     pub(crate) fn is_used_by(&self, container: &ContainerName) -> bool {
         let used = Use::By(container.to_string());
-        self.state().holders.values().any(|holder| holder.usage == used)
+        self.state.lock().holders.values().any(|holder| holder.usage == used)
     }
 
     /// Takes back the namespace of a removed container, if it had one. `in_order` means that the container was cleaned
@@ -139,7 +139,7 @@ impl Namespaces {
         let is_empty = |found: &Sockets| found.is_within(own);
         let empty = process.settled(is_empty).await.is_ok_and(|found| is_empty(&found));
         let recorded = empty && blocking(move || record::write(&records, number, &id, Some(&tenant))).await.is_ok();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let Some(holder) = state.holders.get_mut(&number) else { return };
         if recorded {
             holder.usage = Use::Free;
@@ -155,7 +155,7 @@ impl Namespaces {
     /// container had no pooled namespace, or if the namespace cannot be reused.
     fn take_back(&self, container: &ContainerName, in_order: bool) -> Option<Returned> {
         let used = Use::By(container.to_string());
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let records = state.records.clone();
         let (number, holder) = state.holders.iter_mut().find(|(_, holder)| holder.usage == used)?;
         match (records, holder.tenant.clone()) {
@@ -184,14 +184,10 @@ impl Namespaces {
 
     /// Updates the metrics.
     pub(super) fn count(&self) {
-        let state = self.state();
+        let state = self.state.lock();
         let free = state.holders.values().filter(|holder| holder.usage == Use::Free).count();
         let used = state.holders.values().filter(|holder| matches!(holder.usage, Use::By(_))).count();
         metrics::gauge!(POOLED, "state" => "free").set(free as f64);
         metrics::gauge!(POOLED, "state" => "used").set(used as f64);
-    }
-
-    pub(super) fn state(&self) -> MutexGuard<'_, PoolState> {
-        self.state.lock()
     }
 }

@@ -40,7 +40,7 @@ impl Namespaces {
         let _working = self.working.lock().await;
         let found = self.containers.list(&duty.worker).await?;
         {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             if state.ended {
                 return Ok(());
             }
@@ -49,7 +49,7 @@ impl Namespaces {
             state.records = Some(records);
         }
         for found in found {
-            let is_known = self.state().holders.contains_key(&found.number); // from an earlier try
+            let is_known = self.state.lock().holders.contains_key(&found.number); // from an earlier try
             if is_known || self.adopt(duty, found).await {
                 return Ok(());
             }
@@ -66,7 +66,7 @@ impl Namespaces {
             let began = Instant::now();
             let worked = {
                 let _working = self.working.lock().await;
-                if self.state().records.is_none() {
+                if self.state.lock().records.is_none() {
                     return;
                 }
                 if adopting { self.adopt_all(duty).await.map(|()| true) } else { self.work(duty).await }
@@ -96,7 +96,7 @@ impl Namespaces {
     /// Creates or removes one namespace. Returns whether there was anything to do.
     async fn work(&self, duty: &WorkerSetup) -> Result<bool, EngineError> {
         let (discarded, missing) = {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             let surplus = state.holders.len().saturating_sub(duty.namespaces);
             let free = state.holders.values_mut().rev().filter(|holder| holder.usage == Use::Free);
             for holder in free.take(surplus) {
@@ -116,7 +116,7 @@ impl Namespaces {
 
     async fn make(&self, duty: &WorkerSetup) -> Result<(), EngineError> {
         let (number, records) = {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             let Some(records) = state.records.clone() else { return Ok(()) };
             state.next += 1;
             (state.next - 1, records)
@@ -128,7 +128,7 @@ impl Namespaces {
         if let Err(error) = blocking(move || record::write(&records, number, &id, None)).await {
             tracing::warn!(number, %error, "the record of a network namespace could not be written");
         }
-        self.state().holders.insert(number, made);
+        self.state.lock().holders.insert(number, made);
         metrics::counter!(MADE).increment(1);
         Ok(())
     }
@@ -136,7 +136,7 @@ impl Namespaces {
     async fn remove(&self, duty: &WorkerSetup, number: u32) -> Result<(), EngineError> {
         self.supervisors.remove(&name(&duty.worker, number)).await?;
         let records = {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             state.holders.remove(&number);
             state.records.clone()
         };
@@ -152,7 +152,7 @@ impl Namespaces {
     /// Adopts all namespaces of this worker's earlier processes.
     async fn adopt_all(&self, duty: &WorkerSetup) -> Result<(), EngineError> {
         let found = self.containers.list(&duty.worker).await?;
-        let new = found.into_iter().filter(|found| !self.state().holders.contains_key(&found.number));
+        let new = found.into_iter().filter(|found| !self.state.lock().holders.contains_key(&found.number));
         let adopting: Vec<_> = new.map(|found| self.adopt(duty, found)).collect();
         join_all(adopting).await;
         Ok(())
@@ -160,7 +160,7 @@ impl Namespaces {
 
     /// Adopts one namespace. Returns whether it can be used; if not, it is marked to be removed.
     async fn adopt(&self, duty: &WorkerSetup, found: Found) -> bool {
-        let Some(records) = self.state().records.clone() else { return false };
+        let Some(records) = self.state.lock().records.clone() else { return false };
         let number = found.number;
         let mut holder = self.containers.adopt(&duty.worker, found).await;
         let id = holder.id.clone();
@@ -172,19 +172,19 @@ impl Namespaces {
         }
         let adopted = !matches!(holder.usage, Use::Discarded(_));
         tracing::debug!(number, usage = ?holder.usage, "found a pooled network namespace");
-        self.state().holders.insert(number, holder);
+        self.state.lock().holders.insert(number, holder);
         adopted
     }
 
     async fn discard_dead(&self) {
         let is_free = |holder: &Holder| holder.usage == Use::Free;
         let free: Vec<_> = {
-            let state = self.state();
+            let state = self.state.lock();
             let free = state.holders.iter().filter(|(_, holder)| is_free(holder));
             free.map(|(number, holder)| (*number, holder.process)).collect()
         };
         let dead = blocking(move || free.into_iter().filter(|(_, process)| !process.lives()).collect::<Vec<_>>()).await;
-        let mut state = self.state();
+        let mut state = self.state.lock();
         for (number, _) in dead {
             if let Some(holder) = state.holders.get_mut(&number).filter(|holder| is_free(holder)) {
                 self.discard(holder, "dead");
@@ -195,7 +195,7 @@ impl Namespaces {
     /// Removes all pooled namespaces, and keeps none from now on.
     pub(crate) async fn end(&self) {
         {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             state.records = None;
             state.ended = true;
         }
@@ -205,7 +205,7 @@ impl Namespaces {
         if duty.findings.is_some() && !self.has_begun() {
             return; // a new worker, which has made none
         }
-        self.state().holders.clear();
+        self.state.lock().holders.clear();
         self.count();
         if let Err(error) = self.remove_all(duty).await {
             // P17: only log the failure, because the containers that hold the namespaces exit by themselves without a

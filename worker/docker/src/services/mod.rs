@@ -18,7 +18,7 @@ use futures_util::future::try_join_all;
 use futures_util::{Stream, TryStreamExt as _};
 use longshore_engine::{ContainerName, EngineError, Probed, ServiceExit};
 use longshore_protocol::features::{Probe, Service};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use super::api::{Api, ProxyEnvironment, QUESTION, errors};
 use super::containers::{self, names_of};
@@ -53,15 +53,15 @@ impl ServiceContainers {
 
     /// Notes a new container that has no services.
     pub(super) fn expect_none(&self, step: &ContainerName) {
-        self.without().insert(step.clone());
+        self.without.lock().insert(step.clone());
     }
 
     pub(super) fn forget(&self, step: &ContainerName) {
-        self.without().remove(step);
+        self.without.lock().remove(step);
     }
 
     pub(super) fn may_exist(&self, step: &ContainerName) -> bool {
-        !self.without().contains(step)
+        !self.without.lock().contains(step)
     }
 
     pub(super) async fn start(&self, step: &ContainerName, service: &Service) -> Result<(), EngineError> {
@@ -183,10 +183,6 @@ impl ServiceContainers {
         let names: Vec<_> = found.iter().flat_map(names_of).filter(|name| name.starts_with(&prefix)).collect();
         // Only a sandbox's service has a supervisor.
         try_join_all(names.into_iter().map(|name| self.supervisors.remove(name))).await.map(drop)
-    }
-
-    fn without(&self) -> MutexGuard<'_, HashSet<ContainerName>> {
-        self.without.lock()
     }
 }
 

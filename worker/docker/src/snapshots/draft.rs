@@ -36,7 +36,7 @@ pub(crate) struct Draft<'a> {
 impl Snapshots {
     pub(crate) fn draft(&self) -> Draft<'_> {
         let name = format!("{DRAFTS}:{}.{}", self.api.worker(), Uuid::new_v4().simple());
-        self.removed().open_drafts.insert(name.clone());
+        self.removed.lock().open_drafts.insert(name.clone());
         Draft { snapshots: self, name, is_removed: false }
     }
 
@@ -78,7 +78,7 @@ impl Snapshots {
     /// Gives up all snapshots that are being written, so that [`remove_drafts`](Self::remove_drafts) removes them too.
     /// After a power cut of a remote Engine, their requests can hang for minutes before they fail.
     pub(crate) fn abandon_drafts(&self) {
-        self.removed().open_drafts.clear();
+        self.removed.lock().open_drafts.clear();
     }
 
     pub(super) async fn abandoned_drafts(
@@ -87,7 +87,7 @@ impl Snapshots {
     ) -> Result<Vec<String>, EngineError> {
         let names = self.api.list_images(DRAFTS).await?.into_iter().flat_map(|image| image.repo_tags);
         let of_workers = names.filter(|name| owner(name).is_some_and(|worker| of_worker(&worker)));
-        let closed: Vec<_> = of_workers.filter(|name| !self.removed().open_drafts.contains(name)).collect();
+        let closed: Vec<_> = of_workers.filter(|name| !self.removed.lock().open_drafts.contains(name)).collect();
         let mut abandoned = Vec::new();
         for name in closed {
             if let Some((_, container)) = name.split_once(OF_CONTAINER)
@@ -132,7 +132,7 @@ impl Draft<'_> {
 
 impl Drop for Draft<'_> {
     fn drop(&mut self) {
-        let mut removed = self.snapshots.removed();
+        let mut removed = self.snapshots.removed.lock();
         removed.open_drafts.remove(&self.name);
         if !self.is_removed {
             removed.names.insert(std::mem::take(&mut self.name));

@@ -11,7 +11,7 @@ use longshore_engine::locks::Locks;
 use longshore_engine::{ContainerName, EngineError};
 use longshore_protocol::SnapshotId;
 use longshore_supervisor::overlay::Removal;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::time_limit::TimeLimit;
@@ -43,7 +43,7 @@ pub(crate) struct Snapshots {
     pub(super) names: Arc<Locks<SnapshotId>>,
     pub(super) time_limit: TimeLimit,
     pub(super) supervisors: Arc<Supervisors>,
-    removed: Arc<Mutex<Removed>>,
+    pub(super) removed: Arc<Mutex<Removed>>,
 }
 
 /// Tracks removed snapshots whose images could not be deleted yet, because they were still in use.
@@ -83,12 +83,12 @@ impl Snapshots {
     /// Records that a container will stay for a long time, so its image cannot be deleted.
     pub(crate) fn hold(&self, container: &ContainerName, image_id: &str) {
         let name = format!("{REMOVED}:{}", image_id.trim_start_matches("sha256:"));
-        self.removed().held.insert(container.clone(), name);
+        self.removed.lock().held.insert(container.clone(), name);
     }
 
     /// Records that a container was removed and no longer holds its image.
     pub(crate) fn release(&self, container: &ContainerName) {
-        self.removed().held.remove(container);
+        self.removed.lock().held.remove(container);
     }
 
     /// Removes a snapshot's name, and the image unless something still needs it.
@@ -139,7 +139,7 @@ impl Snapshots {
         let name = format!("{REMOVED}:{}", image_id.trim_start_matches("sha256:"));
         match self.api.tag_image(image_id, &name).await {
             Ok(()) => {
-                self.removed().names.insert(name);
+                self.removed.lock().names.insert(name);
                 Ok(())
             }
             // A missing image is not an error: its last container has ended meanwhile, and the image was removed.
@@ -152,19 +152,19 @@ impl Snapshots {
     /// snapshot is removed, since it may have been an image's last user. Images whose worker has died are found by a
     /// listing: at the first call of each process, then once a minute, and at its [`end`](Self::end).
     pub(crate) async fn remove_unused(&self) -> Result<(), EngineError> {
-        let is_listing_due = self.removed().is_listing_due();
+        let is_listing_due = self.removed.lock().is_listing_due();
         if is_listing_due {
             // Look for abandoned drafts (unfinished snapshots) too. One can appear at any time, because the Engine
             // finishes a commit even if its caller has died.
             let drafts = self.abandoned_drafts(|worker| worker.as_str() == self.api.worker());
             let (found, drafts) = tokio::try_join!(self.api.list_images(REMOVED), Box::pin(drafts))?;
-            self.removed().names.extend(drafts);
-            self.removed().names.extend(found.into_iter().flat_map(|image| image.repo_tags));
+            self.removed.lock().names.extend(drafts);
+            self.removed.lock().names.extend(found.into_iter().flat_map(|image| image.repo_tags));
         }
-        let names = self.removed().free();
+        let names = self.removed.lock().free();
         for name in names {
             match self.remove_image(&name).await {
-                Ok(()) => drop(self.removed().names.remove(&name)),
+                Ok(()) => drop(self.removed.lock().names.remove(&name)),
                 Err(EngineError::Refused { status: 409, .. }) => {} // still in use
                 Err(error) => return Err(error),
             }
@@ -176,7 +176,7 @@ impl Snapshots {
     /// may have removed a snapshot that one of our containers was using, and may have stopped since. Nobody else would
     /// then delete that image.
     pub(crate) async fn end(&self) {
-        self.removed().listed = None;
+        self.removed.lock().listed = None;
         if let Err(error) = self.remove_unused().await {
             tracing::warn!(%error, "a removed snapshot may still be here");
         }
@@ -217,9 +217,5 @@ impl Snapshots {
             Err(EngineError::Refused { status: 404, .. }) => Ok(Vec::new()),
             deleted => deleted,
         }
-    }
-
-    pub(super) fn removed(&self) -> MutexGuard<'_, Removed> {
-        self.removed.lock()
     }
 }

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use longshore_engine::layers::{Digest, Login, RegistryAccess};
 use longshore_protocol::process::blocking;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue, LOCATION, WWW_AUTHENTICATE};
 use reqwest::{Client, Method, Proxy, Response, StatusCode, Url};
 
@@ -112,7 +112,8 @@ impl Registry {
         // scope, which is all that Quay's challenge for `HEAD` names. Quay would then refuse the upload without sending
         // a new challenge.
         let is_push = matches!(method, Method::HEAD | Method::POST | Method::PUT);
-        let known = self.authorization().clone().filter(|(_, may_push)| *may_push || !is_push).map(|(known, _)| known);
+        let known =
+            self.authorization.lock().clone().filter(|(_, may_push)| *may_push || !is_push).map(|(known, _)| known);
         let answer = send(known).await?;
         if answer.status() != StatusCode::UNAUTHORIZED || !is_registry(answer.url()) {
             return Ok(answer);
@@ -123,11 +124,7 @@ impl Registry {
         let Some(new) = new.await? else {
             return Ok(answer);
         };
-        *self.authorization() = Some((new.clone(), is_push));
+        *self.authorization.lock() = Some((new.clone(), is_push));
         send(Some(new)).await
-    }
-
-    fn authorization(&self) -> MutexGuard<'_, Option<(HeaderValue, bool)>> {
-        self.authorization.lock()
     }
 }
