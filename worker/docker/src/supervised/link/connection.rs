@@ -35,12 +35,6 @@ struct Outgoing {
     written: usize,
 }
 
-/// The result of one read from or write to the supervisor's connection.
-pub(super) enum Exchanged {
-    Received(Vec<FromSupervisor>),
-    Sent,
-}
-
 impl Connection {
     pub(super) fn new(stream: UnixStream) -> Self {
         let (read, write) = stream.into_split();
@@ -72,12 +66,12 @@ impl Connection {
         self.outgoing.waiting.len() - self.outgoing.written < WAITING_BYTES_MAX
     }
 
-    /// Reads (if `wants_more`) or writes, whichever is possible first. After an error, such as a frame that cannot be
-    /// decoded, the connection is over. This method is cancel-safe.
-    pub(super) async fn exchange(&mut self, wants_more: bool) -> io::Result<Exchanged> {
+    /// Reads (if `wants_more`) or writes, whichever is possible first, and returns the messages that were read. After
+    /// an error, such as a frame that cannot be decoded, the connection is over. This method is cancel-safe.
+    pub(super) async fn exchange(&mut self, wants_more: bool) -> io::Result<Vec<FromSupervisor>> {
         tokio::select! {
-            received = self.incoming.receive(), if wants_more => received.map(Exchanged::Received),
-            sent = self.outgoing.send() => sent.map(|()| Exchanged::Sent),
+            received = self.incoming.receive(), if wants_more => received,
+            sent = self.outgoing.send() => sent.map(|()| Vec::new()),
         }
     }
 }

@@ -24,16 +24,8 @@ impl Task {
                 }
             }
             FromSupervisor::Exited(exited) => self.exited(&exited.id, exited.exit),
-            FromSupervisor::Injected => {
-                if let Some(answer) = self.injecting.take() {
-                    let _ = answer.send(Ok(()));
-                }
-            }
-            FromSupervisor::InjectFailed(failed) => {
-                if let Some(answer) = self.injecting.take() {
-                    let _ = answer.send(Err(inject_error(failed)));
-                }
-            }
+            FromSupervisor::Injected => self.end_injection(Ok(())),
+            FromSupervisor::InjectFailed(failed) => self.end_injection(Err(inject_error(failed))),
             FromSupervisor::Cleaned(cleaned) => {
                 if let Some((_, answer)) = self.cleaning.take() {
                     let _ = answer.send(Ok(cleaned));
@@ -41,6 +33,12 @@ impl Task {
             }
         }
         Ok(())
+    }
+
+    pub(super) fn end_injection(&mut self, result: Result<(), EngineError>) {
+        if let Some(answer) = self.injecting.take() {
+            let _ = answer.send(result);
+        }
     }
 
     pub(super) fn command_of(&mut self, id: &str) -> Option<&mut Command> {

@@ -9,7 +9,7 @@ use longshore_engine::EngineError;
 use longshore_protocol::features::SUMMARY_VARIABLE;
 use longshore_protocol::output::Offsets;
 use longshore_supervisor::extraction::Extract;
-use longshore_supervisor::wire::{self, ToSupervisor};
+use longshore_supervisor::wire::{self, FromSupervisor, ToSupervisor};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -18,7 +18,7 @@ use super::super::door::{Door, Visitor};
 use super::super::errors::broken;
 use super::absence::{Identity, check_container};
 use super::command::{Command, Starting};
-use super::connection::{Connection, Exchanged};
+use super::connection::Connection;
 use super::handle::{Answer, Link, Opening, Request};
 
 /// The error for a container that was created before an upgrade of the worker, and whose supervisor is too old for the
@@ -32,7 +32,24 @@ const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// Starts the task that talks to a supervisor. The result of the first handshake is sent through `opening`.
 pub(in super::super) fn open(identity: Identity, door: Door, opening: Opening, life: CancellationToken) -> Link {
     let (link, requests, lost) = Link::new();
-    let task = Task::new(identity, door, requests, opening);
+    let task = Task {
+        identity,
+        door,
+        requests,
+        connection: None,
+        away_since: Instant::now(),
+        opening: Some(opening),
+        provides: false,
+        sandboxes: false,
+        opens: false,
+        guards: false,
+        command: None,
+        extended: None,
+        stops: Vec::new(),
+        cleaning: None,
+        injecting: None,
+        ending: None,
+    };
     tokio::spawn(task.run(life, lost));
     link
 }
@@ -70,45 +87,20 @@ struct Stop {
 enum Event {
     Request(Option<Request>),
     Accepted(std::io::Result<Visitor>),
-    Exchanged(std::io::Result<Exchanged>),
+    Exchanged(std::io::Result<Vec<FromSupervisor>>),
     Checked(Option<EngineError>),
     /// Some output was delivered to its reader, or was written to the worker's disk.
     Moved,
 }
 
 impl Task {
-    pub(super) fn new(identity: Identity, door: Door, requests: mpsc::Receiver<Request>, opening: Opening) -> Self {
-        Self {
-            identity,
-            door,
-            requests,
-            connection: None,
-            away_since: Instant::now(),
-            opening: Some(opening),
-            provides: false,
-            sandboxes: false,
-            opens: false,
-            guards: false,
-            command: None,
-            extended: None,
-            stops: Vec::new(),
-            cleaning: None,
-            injecting: None,
-            ending: None,
-        }
-    }
-
     /// Runs until the supervisor is lost, or nobody needs it any more.
     pub(super) async fn run(mut self, life: CancellationToken, lost: Arc<OnceLock<EngineError>>) {
         let error = loop {
             self.advance();
-            let result = match life.run_until_cancelled(self.next_event()).await {
-                None | Some(Event::Request(None)) => {
-                    Err(self.broken("nobody uses the connection to its supervisor any more"))
-                }
-                Some(event) => self.handle_event(event),
-            };
-            if let Err(error) = result {
+            // A cancellation ends the task in the same way as dropping the link.
+            let event = life.run_until_cancelled(self.next_event()).await.unwrap_or(Event::Request(None));
+            if let Err(error) = self.handle_event(event) {
                 break error;
             }
         };
@@ -117,20 +109,15 @@ impl Task {
 
     fn handle_event(&mut self, event: Event) -> Result<(), EngineError> {
         match event {
-            Event::Request(Some(request)) => {
-                self.handle(request);
-                Ok(())
-            }
-            Event::Accepted(accepted) => self.accepted(accepted),
-            Event::Exchanged(Ok(Exchanged::Received(messages))) => {
-                messages.into_iter().try_for_each(|message| self.receive(message))
-            }
-            Event::Exchanged(Err(error)) => self.disconnected(&error),
-            Event::Checked(Some(error)) => Err(error),
-            Event::Exchanged(Ok(Exchanged::Sent)) | Event::Checked(None) | Event::Moved | Event::Request(None) => {
-                Ok(())
-            }
+            Event::Request(Some(request)) => self.handle(request),
+            Event::Request(None) => return Err(self.broken("nobody uses the connection to its supervisor any more")),
+            Event::Accepted(accepted) => self.accepted(accepted)?,
+            Event::Exchanged(Ok(messages)) => messages.into_iter().try_for_each(|message| self.receive(message))?,
+            Event::Exchanged(Err(error)) => self.disconnected(&error)?,
+            Event::Checked(Some(error)) => return Err(error),
+            Event::Checked(None) | Event::Moved => {}
         }
+        Ok(())
     }
 
     /// Waits for the next event. All branches of the `select!` are cancel-safe.
@@ -375,10 +362,8 @@ impl Task {
             let _ = answer.send(Ok(()));
             return Err(EngineError::Gone { name: self.identity.container.clone() });
         }
-        if let Some(answer) = self.injecting.take() {
-            // Fail the injection that is in progress, because the tar cannot be sent again from its beginning.
-            let _ = answer.send(Err(self.broken("the connection to its supervisor was lost")));
-        }
+        // Fail the injection that is in progress, because the tar cannot be sent again from its beginning.
+        self.end_injection(Err(self.broken("the connection to its supervisor was lost")));
         Ok(())
     }
 
