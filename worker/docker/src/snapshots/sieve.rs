@@ -3,7 +3,7 @@
 //! Nothing is parsed and written again, so unknown parts (extended attributes, sparse files, another writer's records)
 //! stay as they are. The filter buffers only one header and the extended records before that header.
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 
 /// A tar consists of blocks of this size.
 const BLOCK: usize = 512;
@@ -84,7 +84,6 @@ impl<F: FnMut(Entry<'_>) -> bool> Sieve<F> {
                 output.extend_from_slice(&input);
                 break;
             }
-            let taken = |left: u64| usize::try_from(left).unwrap_or(usize::MAX).min(input.len());
             match &mut self.at {
                 At::Header(header) => {
                     let len = (BLOCK - header.len()).min(input.len());
@@ -94,31 +93,15 @@ impl<F: FnMut(Entry<'_>) -> bool> Sieve<F> {
                         self.header(&header, &mut output)?;
                     }
                 }
-                At::Kept(left) => {
-                    let piece = input.split_to(taken(*left));
-                    output.extend_from_slice(&piece);
-                    *left -= piece.len() as u64;
-                    if *left == 0 {
-                        self.at = At::Header(BytesMut::with_capacity(BLOCK));
-                    }
-                }
-                At::Removed(left) => {
-                    let len = taken(*left);
-                    input.advance(len);
-                    *left -= len as u64;
-                    if *left == 0 {
-                        self.at = At::Header(BytesMut::with_capacity(BLOCK));
-                    }
-                }
-                At::Records(left) => {
-                    let piece = input.split_to(taken(*left));
-                    self.pending.extend_from_slice(&piece);
-                    *left -= piece.len() as u64;
-                    if *left == 0 {
-                        self.records()?;
-                        self.at = At::Header(BytesMut::with_capacity(BLOCK));
-                    }
-                }
+                At::Kept(left) => output.extend_from_slice(&take(&mut input, left)),
+                At::Removed(left) => drop(take(&mut input, left)),
+                At::Records(left) => self.pending.extend_from_slice(&take(&mut input, left)),
+            }
+            if matches!(self.at, At::Records(0)) {
+                self.records()?;
+            }
+            if matches!(self.at, At::Kept(0) | At::Removed(0) | At::Records(0)) {
+                self.at = At::Header(BytesMut::with_capacity(BLOCK));
             }
         }
         Ok(output)
@@ -203,6 +186,13 @@ impl<F: FnMut(Entry<'_>) -> bool> Sieve<F> {
         }
         Ok(())
     }
+}
+
+/// Splits up to `left` bytes off `input`, and subtracts their number from `left`.
+fn take(input: &mut Bytes, left: &mut u64) -> Bytes {
+    let piece = input.split_to(usize::try_from(*left).unwrap_or(usize::MAX).min(input.len()));
+    *left -= piece.len() as u64;
+    piece
 }
 
 /// Returns the field up to its first zero byte.
