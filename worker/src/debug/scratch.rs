@@ -8,12 +8,11 @@ use longshore_protocol::debug::{Lineage, PastStep};
 use longshore_protocol::features::Shape;
 use longshore_protocol::{Attempt, ExecutionId, Fence, SnapshotId, WorkerId};
 
+use crate::files::filter::END_MARK;
 use crate::state::context::Context;
 use crate::step::command::{self, Paths};
 use crate::step::features::rows;
 use crate::workspace::{commit, container};
-
-const EMPTY_TAR: [u8; 1024] = [0; 1024];
 
 /// The attempt number that marks the snapshots of debug sessions. No real attempt has this number.
 const NO_ATTEMPT: Attempt = Attempt(0);
@@ -70,7 +69,7 @@ impl<'a, E: Engine> Scratch<'a, E> {
     ) -> Result<ContainerName, EngineError> {
         let name = self.reuse_or_create(step, command).await?;
         for cache in &step.spec.features.shape.caches {
-            self.context.engine.inject(&name, step.spec.user.as_deref(), &cache.path, Cursor::new(EMPTY_TAR)).await?;
+            self.context.engine.inject(&name, step.spec.user.as_deref(), &cache.path, Cursor::new(END_MARK)).await?;
         }
         Ok(name)
     }

@@ -10,8 +10,7 @@ use longshore_protocol::process::blocking;
 use tar::{Builder, Header};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-/// The size of a tar's end-of-archive marker, which is two blocks of zeros.
-const END_MARK_BYTES: usize = 1024;
+use super::filter::END_MARK;
 
 /// A tar that is hashed while it is written.
 pub(crate) struct Archive {
@@ -40,7 +39,7 @@ impl Archive {
 
     /// Finishes the archive without adding more files.
     pub(crate) async fn end(self) -> io::Result<Self> {
-        self.append(vec![0; END_MARK_BYTES]).await
+        self.append(END_MARK.to_vec()).await
     }
 
     /// Finishes the archive by appending a complete tar.

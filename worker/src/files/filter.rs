@@ -7,7 +7,7 @@ use tokio::io::{AsyncBufRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _}
 
 use super::entries::{BLOCK, Entry, next_entry};
 
-/// The end-of-archive marker of a tar.
+/// The end-of-archive marker of a tar: two blocks of zeros. By itself, it is a tar without entries.
 pub(crate) const END_MARK: [u8; 2 * BLOCK] = [0; 2 * BLOCK];
 
 /// Whether a tar entry is copied or skipped.

@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use longshore_protocol::features::CacheDir;
 use tokio::io::{AsyncBufRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-use super::entries::{BLOCK, Entry, next_entry};
+use super::entries::{Entry, next_entry};
+use super::filter::END_MARK;
 
 /// The paths of the cache directories below `target`, relative to `target`.
 pub(crate) fn caches_below(target: &str, caches: &[CacheDir]) -> Vec<PathBuf> {
@@ -33,7 +34,7 @@ pub(crate) async fn hide(
             tokio::io::copy_buf(&mut content, &mut to).await?;
         }
     }
-    to.write_all(&[0; 2 * BLOCK]).await?;
+    to.write_all(&END_MARK).await?;
     tokio::io::copy_buf(&mut from, &mut tokio::io::sink()).await.map(|_| first)
 }
 

@@ -7,7 +7,8 @@ use longshore_protocol::features::SERVICE_LOGS_DIR;
 use tar::{Builder, Header};
 use tokio::io::{AsyncBufRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-use super::entries::{BLOCK, Entry, next_entry};
+use super::entries::{Entry, next_entry};
+use super::filter::END_MARK;
 
 /// What [`select`] found.
 #[derive(Debug, PartialEq, Eq)]
@@ -51,7 +52,7 @@ pub(crate) async fn select(
             None => tokio::io::copy_buf(&mut content, &mut tokio::io::sink()).await?,
         };
     }
-    to.write_all(&[0; 2 * BLOCK]).await?;
+    to.write_all(&END_MARK).await?;
     Ok(selected)
 }
 
@@ -146,7 +147,7 @@ mod tests {
     #[tokio::test]
     async fn a_tar_that_was_cut_is_an_error() {
         let tar = outputs();
-        for cut in [0, 100, 512, 514, 1024, tar.len() - 2 * BLOCK] {
+        for cut in [0, 100, 512, 514, 1024, tar.len() - END_MARK.len()] {
             assert!(select(&tar[..cut], Vec::new(), "", 0).await.is_err(), "{cut}");
         }
     }

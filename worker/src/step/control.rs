@@ -14,11 +14,9 @@ use longshore_protocol::outcome::InfraCause;
 use super::features::{self, inputs};
 use super::prepare::{create_container, find_image};
 use super::task::{End, Task, unless_stopped};
+use crate::files::filter::END_MARK;
 use crate::state::context::Context;
 use crate::workspace::container;
-
-/// A tar without entries is two blocks of zeros.
-const EMPTY_TAR: [u8; 1024] = [0; 1024];
 
 /// Replaces the task's container with the control's, and starts the step's program without letting it run. The caller
 /// must have the container removed. The task's job describes the control afterwards.
@@ -56,7 +54,7 @@ async fn copy<E: Engine>(context: &Context<E>, task: &Task, copies: StepCopies) 
     let container = task.workspace.container();
     inputs::inject_all(context, container, &spec, None).await?;
     for target in &empty_targets {
-        let call = || context.engine.inject(container, spec.user.as_deref(), target, Cursor::new(EMPTY_TAR));
+        let call = || context.engine.inject(container, spec.user.as_deref(), target, Cursor::new(END_MARK));
         context.retrying("inject", call).await.map_err(End::unprepared)?;
     }
     Ok(())
