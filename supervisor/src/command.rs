@@ -134,7 +134,7 @@ impl Command {
             reason: format!("no pipe could be made: {error}"),
             fault: Fault::Container,
         };
-        let null = prepare::dev_null().map_err(io)?;
+        let null = std::fs::File::open("/dev/null").map_err(io)?; // the command's standard input
         let (out, out_end) = pipes::for_output(plan.uid).map_err(io)?;
         let (err, err_end) = pipes::for_output(plan.uid).map_err(io)?;
         let proxy = start.guards.proxy.then(|| Proxy::open(link.path().with_file_name(PROXY_SOCKET))).transpose();

@@ -1,7 +1,6 @@
 //! Turns a [`StartCommand`] into something that can be executed: finds its user, directory, environment and program.
 
 use std::ffi::CString;
-use std::io;
 use std::path::Path;
 
 use longshore_supervisor::calls::UNSET;
@@ -125,11 +124,6 @@ pub(crate) fn explain(start: &StartCommand, error: &SpawnError) -> CannotStart {
         },
     };
     CannotStart { id: start.id.clone(), exit, reason, fault }
-}
-
-/// The command's standard input.
-pub(crate) fn dev_null() -> io::Result<std::fs::File> {
-    std::fs::File::open("/dev/null")
 }
 
 #[cfg(test)]

@@ -42,10 +42,8 @@ pub(crate) async fn stop(api: &Api, container: &str, grace: Duration) -> Result<
     if !signal(api, container, "SIGKILL").await? {
         return Ok(());
     }
-    match tokio::time::timeout(KILLED, ended(api, container)).await {
-        Ok(answer) => answer,
-        Err(_) => Err(EngineError::Slow { operation: "kill", limit: KILLED }),
-    }
+    let slow = EngineError::Slow { operation: "kill", limit: KILLED };
+    tokio::time::timeout(KILLED, ended(api, container)).await.unwrap_or(Err(slow))
 }
 
 /// Waits for a container that was told to end, and kills it if it does not.

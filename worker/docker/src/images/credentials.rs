@@ -132,7 +132,7 @@ async fn look_up(text: &[u8], source: &str, registry: &str) -> Option<Credential
     let key = if DEFAULT_REGISTRY_HOSTS.contains(&registry) { DEFAULT_REGISTRY_KEY } else { registry };
     let helper = entry_for(&config.cred_helpers, key);
     if let Some(helper) = helper.or(config.creds_store.as_ref()) {
-        match ask_helper(helper, key).await {
+        match ask_helper(format!("docker-credential-{helper}").as_ref(), key).await {
             Ok(Some(credentials)) => return Some(credentials),
             Ok(None) => {} // the helper has no credentials for this registry
             Err(reason) => tracing::warn!(helper, registry, reason, "the credential helper did not answer"),
@@ -171,11 +171,7 @@ fn host_of(written: &str) -> &str {
 }
 
 /// Runs `docker-credential-<helper> get` with the registry on its standard input.
-async fn ask_helper(helper: &str, key: &str) -> Result<Option<Credentials>, String> {
-    ask_program(format!("docker-credential-{helper}").as_ref(), key).await
-}
-
-async fn ask_program(program: &Path, key: &str) -> Result<Option<Credentials>, String> {
+async fn ask_helper(program: &Path, key: &str) -> Result<Option<Credentials>, String> {
     let mut child = Command::new(program)
         .arg("get")
         .stdin(Stdio::piped())
@@ -280,7 +276,7 @@ mod tests {
         std::fs::write(&path, script).unwrap();
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
         loop {
-            match ask_program(&path, "r.example").await {
+            match ask_helper(&path, "r.example").await {
                 // Retry. Another test forked while the script was open for writing, and its child closes the file in a
                 // moment.
                 Err(reason) if reason.contains("Text file busy") => tokio::task::yield_now().await,

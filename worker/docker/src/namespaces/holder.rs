@@ -56,9 +56,7 @@ pub(super) struct Found {
 
 /// The result of inspecting a container that keeps an unused network namespace alive.
 struct Facts {
-    id: String,
-    process: Process,
-    own: Sockets,
+    holder: Holder,
     /// Whether the namespace's `/etc/resolv.conf` names the worker's name server, as it does since 0.4.0.
     resolves: bool,
 }
@@ -114,7 +112,7 @@ impl Holders {
         let body = containers::own_network(body, Network::None, self.ipv6.is_there());
         self.supervisors.create(&name, body, None, Resources::default()).await?;
         match self.facts(&name).await {
-            Ok(facts) => Ok(facts.into_free_holder()),
+            Ok(facts) => Ok(facts.holder),
             Err(error) => {
                 if let Err(error) = self.supervisors.remove(&name).await {
                     tracing::warn!(container = name, %error, "an unusable network namespace could not be removed");
@@ -151,7 +149,7 @@ impl Holders {
         }
         match self.facts(&name).await {
             Ok(facts) if !facts.resolves => discarded("outdated"),
-            Ok(facts) => facts.into_free_holder(),
+            Ok(facts) => facts.holder,
             Err(error) => {
                 tracing::debug!(container = name, %error, "a pooled network namespace is not empty");
                 discarded("sockets")
@@ -169,13 +167,8 @@ impl Holders {
         };
         let process = blocking(move || Process::of(pid)).await.map_err(unreadable)?;
         let own = process.settled(|_| true).await.map_err(unreadable)?;
-        Ok(Facts { id: inspected.id.unwrap_or_default(), process, own, resolves })
-    }
-}
-
-impl Facts {
-    fn into_free_holder(self) -> Holder {
-        Holder { id: self.id, process: self.process, own: self.own, tenant: None, usage: Use::Free }
+        let holder = Holder { id: inspected.id.unwrap_or_default(), process, own, tenant: None, usage: Use::Free };
+        Ok(Facts { holder, resolves })
     }
 }
 

@@ -328,11 +328,9 @@ impl Supervisors {
     /// Lists the per-container directories that exist on the worker's disk.
     pub(crate) async fn directories(&self) -> Option<Directories> {
         let files = Arc::clone(&self.begun.get()?.files);
-        let names = blocking({
-            let files = Arc::clone(&files);
-            move || files.list()
-        });
-        Some(Directories { names: names.await.ok()?, files })
+        let listing = Arc::clone(&files);
+        let names = blocking(move || listing.list()).await.ok()?;
+        Some(Directories { files, names })
     }
 }
 
