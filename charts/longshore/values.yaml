@@ -183,7 +183,7 @@ worker:
     # the node, so use dedicated nodes.
     socket: /var/run/docker.sock
     # The Docker Engine's data directory, mounted read-only. If empty, workers do not see how full the disk is, and pack
-    # layers with `docker save`.
+    # the layers of ordinary images with `docker save`.
     dataRoot: /var/lib/docker
     # The `root` of the Engine's containerd, where the containerd image store has its layers. The directory is mounted
     # read-only, and only if `dataRoot` is set. If empty, workers that use the containerd image store do not notice a

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 /// of such a name.
 const RESERVED: &[u8] = b".wh.";
 
-/// The only file of a placeholder layer, which waits for a container's files. The supervisor does not start in a root
-/// that has this file, and exits with [`EXIT_PLACEHOLDER`].
+/// The only file of a layer that a worker of 0.4.0 has left unfinished. The supervisor does not start in a root that has
+/// this file, and exits with [`EXIT_PLACEHOLDER`].
 pub const MARKER: &str = ".longshore-placeholder";
 
 /// The supervisor's exit code if its root has the [`MARKER`] (`EX_DATAERR`).
