@@ -1,8 +1,8 @@
 //! The hash types that identify blobs, images and cache keys.
 
-use std::fmt;
 use std::str::FromStr;
 
+use derive_more::{Display, Into};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -13,7 +13,7 @@ use crate::ids::{Attempt, ExecutionId, Fence, InvalidName};
 pub type Blob = (BlobHash, u64);
 
 /// The blake3 hash of a blob's bytes, 64 hex digits.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, Display, Into)]
 #[serde(try_from = "String", into = "String")]
 pub struct BlobHash(String);
 
@@ -54,22 +54,11 @@ impl FromStr for BlobHash {
     }
 }
 
-impl From<BlobHash> for String {
-    fn from(hash: BlobHash) -> String {
-        hash.0
-    }
-}
-
-impl fmt::Display for BlobHash {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
 /// The hash of an image's layers and configuration, 32 hex digits. Two Docker Engines may give one image different ids;
 /// this hash is the same on both.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, Display)]
 #[serde(transparent)]
+#[display("{}", _0.simple())]
 pub struct ImageHash(
     #[serde(with = "uuid::serde::simple")]
     #[schemars(with = "String")]
@@ -94,14 +83,8 @@ impl ImageHash {
     }
 }
 
-impl fmt::Display for ImageHash {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.simple().fmt(f)
-    }
-}
-
 /// The hash of a [`Recipe`](crate::cache::Recipe): 40 hex digits.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Display)]
 #[serde(transparent)]
 pub struct RecipeHash(String);
 
@@ -126,11 +109,5 @@ impl RecipeHash {
     #[must_use]
     pub fn of_attempt(&self, execution: ExecutionId, attempt: Attempt) -> Self {
         Self::of(format!("{self} {execution} {attempt}").as_bytes())
-    }
-}
-
-impl fmt::Display for RecipeHash {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }

@@ -3,9 +3,9 @@
 //! An [`ExecutionId`] and an [`Attempt`] identify one try of one command. Adding the run gives an [`AttemptId`]. Adding
 //! the worker that owns the attempt gives a [`Fence`].
 
-use std::fmt;
 use std::str::FromStr;
 
+use derive_more::{Display, From, Into};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
@@ -22,12 +22,6 @@ macro_rules! text {
                 &self.0
             }
         }
-
-        impl fmt::Display for $name {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str(&self.0)
-            }
-        }
     };
 }
 
@@ -36,22 +30,12 @@ macro_rules! text_type {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
         #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+        #[derive(Display, From)]
         #[serde(transparent)]
+        #[from(&str, String)]
         pub struct $name(#[schemars(with = "String")] SmolStr);
 
         text!($name);
-
-        impl From<&str> for $name {
-            fn from(text: &str) -> Self {
-                Self(text.into())
-            }
-        }
-
-        impl From<String> for $name {
-            fn from(text: String) -> Self {
-                Self(text.into())
-            }
-        }
     };
 }
 
@@ -61,6 +45,7 @@ macro_rules! name_type {
     ($(#[$doc:meta])* $name:ident, $what:literal, $max:literal) => {
         $(#[$doc])*
         #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+        #[derive(Display, Into)]
         #[serde(try_from = "SmolStr", into = "SmolStr")]
         #[schemars(with = "String")]
         pub struct $name(SmolStr);
@@ -91,12 +76,6 @@ macro_rules! name_type {
 
             fn from_str(text: &str) -> Result<Self, InvalidName> {
                 Self::try_from(SmolStr::from(text))
-            }
-        }
-
-        impl From<$name> for SmolStr {
-            fn from(name: $name) -> SmolStr {
-                name.0
             }
         }
     };
@@ -136,7 +115,7 @@ macro_rules! ordered_as_number {
 
 /// The id of one submitted pipeline. The client chooses the id (UUID v7) and sends the same one when it retries the
 /// request, so that submitting is idempotent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema, Display)]
 #[serde(transparent)]
 pub struct RunId(pub Uuid);
 
@@ -160,12 +139,6 @@ impl Default for RunId {
     }
 }
 
-impl fmt::Display for RunId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
 impl FromStr for RunId {
     type Err = uuid::Error;
 
@@ -178,7 +151,7 @@ impl FromStr for RunId {
 /// execution.
 ///
 /// Each step of each run has its own execution, even a step that shares the result of an identical step (P26).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema, Display)]
 #[serde(transparent)]
 pub struct ExecutionId(pub Uuid);
 
@@ -227,12 +200,6 @@ impl ExecutionId {
     }
 }
 
-impl fmt::Display for ExecutionId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
 impl FromStr for ExecutionId {
     type Err = uuid::Error;
 
@@ -242,7 +209,7 @@ impl FromStr for ExecutionId {
 }
 
 /// The n-th try of an execution, from 1.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, Display)]
 #[serde(transparent)]
 pub struct Attempt(pub u32);
 
@@ -254,12 +221,6 @@ impl Attempt {
     #[must_use]
     pub fn next(self) -> Self {
         Self(self.0 + 1)
-    }
-}
-
-impl fmt::Display for Attempt {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
     }
 }
 
@@ -298,7 +259,8 @@ impl StepName {
 
 /// Identifies one start of a worker process (P10). `start` is a counter on the worker's disk, which orders the
 /// restarts. `nonce` is random, which tells two workers apart if that disk was cloned.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, Display)]
+#[display("{start}-{nonce:016x}")]
 pub struct Incarnation {
     /// How many times the worker has started with this disk, including the current start.
     pub start: u64,
@@ -306,26 +268,18 @@ pub struct Incarnation {
     pub nonce: u64,
 }
 
-impl fmt::Display for Incarnation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{:016x}", self.start, self.nonce)
-    }
-}
-
 /// The sequence number of one coordinator's period as leader (P21). A later leader has a higher number.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, Display,
+)]
 #[serde(transparent)]
 pub struct Epoch(pub u64);
 
-impl fmt::Display for Epoch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
 /// A partition of the runs, chosen by the hash of the run's id. It is part of every routing key, so that a fleet can
 /// grow past one leader.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, Display,
+)]
 #[serde(transparent)]
 pub struct Shard(pub u16);
 
@@ -339,12 +293,6 @@ impl Shard {
         let hash = blake3::hash(run.0.as_bytes());
         let word = u16::from_le_bytes([hash.as_bytes()[0], hash.as_bytes()[1]]);
         Self(word % Self::COUNT)
-    }
-}
-
-impl fmt::Display for Shard {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
     }
 }
 
@@ -369,7 +317,8 @@ impl AttemptId {
 
 /// A fencing token, which names one attempt and the worker that owns it (P12). Only messages that carry the current
 /// attempt's fence have an effect. All others are stale.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, Display)]
+#[display("{execution}/{attempt}@{owner}")]
 pub struct Fence {
     /// The execution that the attempt belongs to.
     pub execution: ExecutionId,
@@ -378,12 +327,6 @@ pub struct Fence {
     /// The worker that owns the attempt, because the coordinator recorded that worker's `accepted` event in the journal
     /// (P5).
     pub owner: WorkerId,
-}
-
-impl fmt::Display for Fence {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}@{}", self.execution, self.attempt, self.owner)
-    }
 }
 
 #[cfg(test)]

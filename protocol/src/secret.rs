@@ -1,8 +1,6 @@
 //! Encrypts secrets on their way to a step (P29). They are *sealed* to a public key, which means encrypted with
 //! libsodium's sealed box (X25519 and XSalsa20-Poly1305).
 
-use std::fmt;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use crypto_box::aead::OsRng;
@@ -15,8 +13,9 @@ use serde::{Deserialize, Serialize};
 pub const SECRET_BYTES_MAX: usize = 64 * 1024;
 
 /// The value of a secret. It is not shown in logs.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema, derive_more::Debug)]
 #[serde(transparent)]
+#[debug("***")]
 pub struct SecretValue(pub String);
 
 impl SecretValue {
@@ -28,12 +27,6 @@ impl SecretValue {
             _ if self.0.contains('\0') => Err("the value has a NUL character; encode it with base64".to_owned()),
             _ => Ok(()),
         }
-    }
-}
-
-impl fmt::Debug for SecretValue {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("***")
     }
 }
 
@@ -50,7 +43,8 @@ pub fn check_secret_name(name: &str) -> Result<(), String> {
 }
 
 /// The key that decrypts data that was encrypted with its [`PublicKey`].
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("PrivateKey(***)")]
 pub struct PrivateKey(crypto_box::SecretKey);
 
 impl PrivateKey {
@@ -72,12 +66,6 @@ impl PrivateKey {
     /// Decrypts sealed data. Returns `None` if the data was sealed to another key, or has been modified.
     pub fn open<T: DeserializeOwned>(&self, sealed: &Sealed) -> Option<T> {
         serde_json::from_slice(&self.0.unseal(&STANDARD.decode(&sealed.0).ok()?).ok()?).ok()
-    }
-}
-
-impl fmt::Debug for PrivateKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("PrivateKey(***)")
     }
 }
 

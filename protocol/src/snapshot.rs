@@ -1,7 +1,5 @@
 //! The names of committed snapshots.
 
-use std::fmt;
-
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -11,7 +9,9 @@ use crate::ids::Fence;
 
 /// The image reference of a committed snapshot: `longshore/w1f0…:3c5e…-2` (ephemeral, one per attempt) or
 /// `longshore/cache:9b1d…-40ae…` (under a cache key).
-#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, derive_more::Display,
+)]
 #[serde(transparent)]
 pub struct SnapshotId(pub String);
 
@@ -87,12 +87,6 @@ impl SnapshotId {
     /// The image reference.
     pub fn as_str(&self) -> &str {
         &self.0
-    }
-}
-
-impl fmt::Display for SnapshotId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 

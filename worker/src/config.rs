@@ -291,16 +291,11 @@ impl Relay {
 }
 
 /// Connects to a coordinator that does not listen on a port.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Dial")]
 pub struct Dial(pub Arc<dyn Fn() -> Dialing + Send + Sync>);
 
 type Dialing = BoxFuture<'static, io::Result<Box<dyn Socket>>>;
-
-impl fmt::Debug for Dial {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Dial")
-    }
-}
 
 /// How the worker reaches the coordinator's blob store.
 #[derive(Clone, PartialEq, Eq)]

@@ -1,14 +1,14 @@
 //! Addresses one container of a sandbox.
 
-use std::ops::Deref;
 use std::sync::Arc;
 
 use crate::{Sandbox, SandboxError, Sandboxes};
 
 /// A sandbox's main container, or one of its services. Clients write a service as `SANDBOX-SERVICE`.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Deref)]
 pub struct Target {
     /// The whole sandbox.
+    #[deref(forward)]
     pub sandbox: Arc<Sandbox>,
     /// `None` for the main container.
     pub(crate) service: Option<String>,
@@ -36,14 +36,6 @@ impl Target {
 impl From<Arc<Sandbox>> for Target {
     fn from(sandbox: Arc<Sandbox>) -> Self {
         Self { sandbox, service: None }
-    }
-}
-
-impl Deref for Target {
-    type Target = Sandbox;
-
-    fn deref(&self) -> &Sandbox {
-        &self.sandbox
     }
 }
 

@@ -2,7 +2,6 @@
 //! default template `base`, a step of a run, or a Docker image.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::str::FromStr;
 
 use longshore_core::journal::Millis;
@@ -71,7 +70,8 @@ pub(crate) enum Source {
 }
 
 /// A template's full name, written `NAME:TAG`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
+#[display("{name}:{tag}")]
 pub struct TemplateName {
     /// The part before the colon.
     pub name: String,
@@ -144,12 +144,6 @@ impl FromStr for TemplateName {
             )));
         }
         Ok(Self { name: name.to_owned(), tag: tag.to_owned() })
-    }
-}
-
-impl fmt::Display for TemplateName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.name, self.tag)
     }
 }
 

@@ -87,6 +87,8 @@ static TEMPLATES: LazyLock<Environment<'static>> = LazyLock::new(|| {
 /// The result of a web UI handler: either a normal response or an error page.
 pub(crate) type Answer = Result<Response, ErrorPage>;
 
+#[derive(derive_more::From)]
+#[from(forward)]
 pub(crate) struct ErrorPage(ApiError);
 
 /// The template and its values, which a response carries instead of a body until [`fill`] renders them.
@@ -159,12 +161,6 @@ pub(crate) fn encoded(text: &str) -> String {
     // percent-encoded. The space is ignored when the step is looked up.
     let end = if matches!(text, "." | "..") { "%20" } else { "" };
     percent_encoded(text) + end
-}
-
-impl<E: Into<ApiError>> From<E> for ErrorPage {
-    fn from(error: E) -> Self {
-        Self(error.into())
-    }
 }
 
 impl IntoResponse for ErrorPage {

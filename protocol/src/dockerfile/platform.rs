@@ -1,15 +1,14 @@
 //! The images that depend on a platform: a name with platform variables, and the base image of a `FROM --platform=…`,
 //! which can differ from the image that a plain pull of the tag gives.
 
-use std::fmt;
-
 use super::dialects::Expansion;
 use super::expand::expand;
 use super::variables::{Args, Variables};
 
 /// A base image for one CPU architecture. Among a build's base images it is written as `debian:12#arm64`, which is not
 /// a valid image reference.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("{image}#{architecture}")]
 pub struct PlatformBase<'a> {
     /// The image as the Dockerfile names it.
     pub image: &'a str,
@@ -58,12 +57,6 @@ impl<'a> PlatformBase<'a> {
     /// Whether this host has the requested architecture.
     pub fn is_native(self) -> bool {
         self.architecture == this_architecture()
-    }
-}
-
-impl fmt::Display for PlatformBase<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}#{}", self.image, self.architecture)
     }
 }
 

@@ -1,7 +1,6 @@
 //! Restricted network access. The container has no network of its own, and the worker's proxy makes connections on its
 //! behalf.
 
-use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
@@ -9,12 +8,14 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// What a step may reach through its worker's proxy.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, derive_more::Display)]
 #[serde(rename_all = "snake_case")]
 pub enum Egress {
     /// Any host name is allowed.
+    #[display("internet")]
     Internet,
     /// Only host names that match one of these patterns are allowed. Each is a [`HostPattern`].
+    #[display("allow {}", _0.join(" "))]
     Allow(Vec<String>),
 }
 
@@ -89,15 +90,6 @@ impl FromStr for HostPattern {
         let host = normal_host(host).filter(|host| !is_below || (is_name(host) && !host.contains(':')));
         let hint = "write `example.org`, `*.example.org` or `example.org:443`, in ASCII";
         Ok(Self { host: host.ok_or_else(|| wrong(hint))?, is_below, port })
-    }
-}
-
-impl fmt::Display for Egress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Internet => f.write_str("internet"),
-            Self::Allow(patterns) => write!(f, "allow {}", patterns.join(" ")),
-        }
     }
 }
 

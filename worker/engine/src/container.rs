@@ -1,7 +1,6 @@
 //! The Engine's interface for creating and removing containers, and the types that describe a container and its
 //! commands.
 
-use std::fmt;
 use std::time::Duration;
 
 use longshore_protocol::features::{Member, Shape};
@@ -44,7 +43,7 @@ pub trait Containers {
 /// A container's name, which identifies the worker and the attempt: `longshore.<owner>.<execution>.<attempt>`. The
 /// identity is stored in the name rather than in labels, because an image that is committed from the container would
 /// inherit its labels.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, derive_more::Display)]
 pub struct ContainerName(String);
 
 impl ContainerName {
@@ -96,12 +95,6 @@ impl ContainerName {
     /// The name.
     pub fn as_str(&self) -> &str {
         &self.0
-    }
-}
-
-impl fmt::Display for ContainerName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 

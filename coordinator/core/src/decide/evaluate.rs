@@ -18,18 +18,14 @@ use crate::state::{Run, is_of_row};
 const INPUTS_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Why a step does not run.
+#[derive(derive_more::From)]
 enum Refusal {
     /// The step is skipped. Holds the name of the step that caused this, or another cause such as
     /// [`Outcome::CONDITION`].
     Skipped(String),
     /// An error message for the pipeline's author.
+    #[from]
     Error(String),
-}
-
-impl From<String> for Refusal {
-    fn from(reason: String) -> Self {
-        Self::Error(reason)
-    }
 }
 
 impl Core {

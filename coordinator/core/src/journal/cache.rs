@@ -1,7 +1,5 @@
 //! The data that steps with the same cache key share: their image (P24) and their results (P25, P26).
 
-use std::fmt;
-
 use longshore_protocol::cache::RecipeHash;
 use longshore_protocol::event::{AttemptId, AttemptResult};
 use longshore_protocol::job::Source;
@@ -42,7 +40,7 @@ pub struct ResolvedImage {
 
 /// A key that identifies everything that determines a step's result, including the tenant. It consists of hex digits
 /// and one `-`.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, derive_more::Display)]
 #[serde(transparent)]
 pub struct CacheKey(String);
 
@@ -51,12 +49,6 @@ impl CacheKey {
     /// from.
     pub fn new(recipe: &RecipeHash, image: ImageHash) -> Self {
         Self(format!("{recipe}-{image}"))
-    }
-}
-
-impl fmt::Display for CacheKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 

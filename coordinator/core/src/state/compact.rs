@@ -2,7 +2,6 @@
 //! command, so their other settings are stored once.
 
 use std::collections::BTreeMap;
-use std::ops::Deref;
 use std::sync::Arc;
 
 use longshore_pipeline::{
@@ -38,12 +37,13 @@ pub(crate) struct CompactPipeline {
 }
 
 /// A pipeline step, split into its individual settings and those that it shares with other steps ([`Common`]).
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, derive_more::Deref)]
 pub(crate) struct CompactStep {
     pub(crate) name: StepName,
     /// The step's recipe (its cache key without the image), if the step is cached.
     pub(crate) cached: Option<Box<RecipeHash>>,
     text: Text,
+    #[deref(forward)]
     common: Arc<Common>,
 }
 
@@ -90,14 +90,6 @@ impl Common {
     /// (P18).
     pub(crate) fn runs_once(&self) -> bool {
         self.spec.exclusive || self.approval.is_some()
-    }
-}
-
-impl Deref for CompactStep {
-    type Target = Common;
-
-    fn deref(&self) -> &Common {
-        &self.common
     }
 }
 

@@ -1,7 +1,6 @@
 //! Quotas for the open runs of a tenant.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use longshore_pipeline::{Pipeline, size_bytes};
 
@@ -100,17 +99,12 @@ impl Usage {
 }
 
 /// A limit that a run would exceed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("{wanted} open {what}, and its limit is {limit}")]
 pub struct Exceeded {
     what: &'static str,
     limit: u64,
     wanted: u64,
-}
-
-impl fmt::Display for Exceeded {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} open {}, and its limit is {}", self.wanted, self.what, self.limit)
-    }
 }
 
 #[cfg(test)]

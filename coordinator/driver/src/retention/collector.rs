@@ -2,7 +2,6 @@
 //! every change.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -32,17 +31,12 @@ const INTERVAL_MIN_MS: u64 = 1000;
 
 /// The cleanup function of a coordinator that shares its state directory with the machine's local runs. The function's
 /// last argument selects a dry run.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("SharedCleanup")]
 pub struct SharedCleanup(pub Arc<Collect>);
 
 type Collect =
     dyn for<'a> Fn(&'a OwnRuns, &'a mut Inventory, bool) -> BoxFuture<'a, Result<Garbage, CleanupError>> + Send + Sync;
-
-impl fmt::Debug for SharedCleanup {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("SharedCleanup")
-    }
-}
 
 /// Deletes expired runs, and the blobs, snapshots and queues that are no longer needed (P27).
 pub struct Collector {

@@ -75,16 +75,10 @@ pub struct RunnerDownload {
 }
 
 /// A page of a list that is wrapped in an object.
-#[derive(Clone, Deserialize)]
+#[derive(Clone, Deserialize, derive_more::Into)]
 pub(super) struct Page<T> {
     #[serde(alias = "jobs", alias = "workflow_runs", alias = "runners", alias = "repositories")]
     entries: Vec<T>,
-}
-
-impl<T> From<Page<T>> for Vec<T> {
-    fn from(page: Page<T>) -> Self {
-        page.entries
-    }
 }
 
 impl Job {

@@ -4,7 +4,6 @@
 //! is looked up in the other step.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::str::FromStr;
 
 use longshore_core::view::{RowView, Verdict};
@@ -22,7 +21,8 @@ use super::member::Member;
 pub(super) const EXAMINED_MAX: u32 = 500;
 
 /// A position in a list of changes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("{change}.{}.{}", after.number, after.repeat)]
 pub struct ChangeCursor {
     /// The kind of change that is being listed.
     pub change: Change,
@@ -34,12 +34,6 @@ impl ChangeCursor {
     /// The cursor at the start of the changes of this kind.
     pub fn first(change: Change) -> Self {
         Self { change, after: RowId::default() }
-    }
-}
-
-impl fmt::Display for ChangeCursor {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}.{}", self.change, self.after.number, self.after.repeat)
     }
 }
 

@@ -1,6 +1,5 @@
 //! The types for listing and reading runs.
 
-use std::fmt;
 use std::str::FromStr;
 
 use longshore_core::journal::Millis;
@@ -101,7 +100,8 @@ impl RunPhase {
 }
 
 /// A pagination cursor for the list of runs. It stays valid when its run is deleted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{submitted_at_ms}.{run}")]
 pub struct Cursor {
     /// When the run was submitted.
     pub submitted_at_ms: Millis,
@@ -113,12 +113,6 @@ impl Cursor {
     /// The cursor that points at a run.
     pub fn at(run: &RunSummary) -> Self {
         Self { submitted_at_ms: run.submitted_at_ms, run: run.run }
-    }
-}
-
-impl fmt::Display for Cursor {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}", self.submitted_at_ms, self.run)
     }
 }
 

@@ -1,7 +1,5 @@
 //! OCI content digests.
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
@@ -9,7 +7,7 @@ const PREFIX: &str = "sha256:";
 
 /// An OCI content digest. It is always `sha256:` and 64 hex digits, so it is safe in a path or a URL. The digest of a
 /// layer's uncompressed tar is its *diff id*.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, derive_more::Display)]
 #[serde(try_from = "String")]
 pub struct Digest(String);
 
@@ -58,11 +56,5 @@ impl TryFrom<String> for Digest {
         } else {
             Err(format!("{text:?} is not a digest (sha256: and 64 hex digits)"))
         }
-    }
-}
-
-impl fmt::Display for Digest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }

@@ -1,6 +1,5 @@
 //! The address of a repository: `host[:port]/repository`.
 
-use std::fmt;
 use std::net::IpAddr;
 
 use reqwest::Url;
@@ -12,7 +11,8 @@ pub fn check_registry(text: &str) -> Result<(), String> {
 }
 
 /// A repository in a registry.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("{host}/{repository}")]
 pub(crate) struct Address {
     /// `host[:port]`, as Docker's credentials name it.
     pub(crate) host: String,
@@ -63,12 +63,6 @@ impl Address {
         let mut url = self.origin.clone();
         url.set_path(&format!("/v2/{}/{path}", self.repository));
         url
-    }
-}
-
-impl fmt::Display for Address {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.host, self.repository)
     }
 }
 

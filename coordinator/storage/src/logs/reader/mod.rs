@@ -6,7 +6,6 @@ mod lines;
 mod parts;
 
 use std::collections::VecDeque;
-use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
@@ -29,18 +28,13 @@ const CHUNKS_CACHED: usize = 8;
 
 /// A position in a run's log stream, which is sent as the id of an SSE event. The client has received all lines up to
 /// this position.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{change}-{lines}")]
 pub struct Position {
     /// The sequence number of the database change that stored the log row.
     pub change: u64,
     /// How many of the row's lines the client has. A gap counts as one.
     pub lines: u64,
-}
-
-impl fmt::Display for Position {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}", self.change, self.lines)
-    }
 }
 
 impl FromStr for Position {
