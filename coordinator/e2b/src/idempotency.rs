@@ -16,7 +16,7 @@ use longshore_sandboxes::{Finish as _, Sandboxes};
 use longshore_service::ServiceError;
 use longshore_service::caller::Caller;
 use longshore_service::submit::{hash, key_id};
-use longshore_storage::store::documents::{Collection, Kind};
+use longshore_storage::store::documents::{Collection as _, Kind, StringKeyed};
 use longshore_wire::transport::IDEMPOTENCY_KEY;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -48,14 +48,9 @@ struct Answer {
 /// The stored responses, by the [`key_id`] of the tenant and the idempotency key.
 struct Answers;
 
-impl Collection for Answers {
+impl StringKeyed for Answers {
     const KIND: Kind = Kind::SandboxAnswer;
     type Value = Answer;
-    type Key<'a> = &'a str;
-
-    fn id(key_id: Self::Key<'_>) -> String {
-        key_id.to_owned()
-    }
 }
 
 pub(crate) async fn once(State(keys): State<Arc<Keys>>, request: Request, next: Next) -> Result<Response, Refusal> {

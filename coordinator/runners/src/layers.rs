@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use longshore_protocol::features::KeptFiles;
 use longshore_protocol::process::wall_ms;
 use longshore_sandboxes::{InternalSandbox, Patience, Sandbox, SandboxError, Sandboxes};
-use longshore_storage::store::documents::{Collection, Kind};
+use longshore_storage::store::documents::{Collection as _, Kind, StringKeyed};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -39,14 +39,9 @@ pub(crate) struct Layer {
 /// The current layers, by their keys.
 pub(crate) struct Layers;
 
-impl Collection for Layers {
+impl StringKeyed for Layers {
     const KIND: Kind = Kind::RunnerLayer;
     type Value = Layer;
-    type Key<'a> = &'a str;
-
-    fn id(key: Self::Key<'_>) -> String {
-        key.to_owned()
-    }
 }
 
 pub(crate) fn key_of(parts: &[&str]) -> String {

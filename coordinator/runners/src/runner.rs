@@ -7,7 +7,7 @@ use std::time::Duration;
 use longshore_protocol::RunId;
 use longshore_protocol::process::watch;
 use longshore_repositories::forges::{Forge, Job};
-use longshore_storage::store::documents::{Collection, Kind};
+use longshore_storage::store::documents::{Kind, StringKeyed};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
@@ -33,14 +33,9 @@ pub(crate) struct Record {
 /// The runners, by the ids of their sandboxes.
 pub(crate) struct Records;
 
-impl Collection for Records {
+impl StringKeyed for Records {
     const KIND: Kind = Kind::Runner;
     type Value = Record;
-    type Key<'a> = &'a str;
-
-    fn id(sandbox: Self::Key<'_>) -> String {
-        sandbox.to_owned()
-    }
 }
 
 impl Record {

@@ -5,7 +5,7 @@
 
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use longshore_protocol::secret::SecretValue;
-use longshore_storage::store::documents::{Collection, Kind};
+use longshore_storage::store::documents::{Kind, StringKeyed};
 use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 
@@ -23,14 +23,9 @@ pub struct Delivery {
 /// Each repository's queue of deliveries from its Git host, by [`Delivery::id`].
 pub struct ForgeDeliveries;
 
-impl Collection for ForgeDeliveries {
+impl StringKeyed for ForgeDeliveries {
     const KIND: Kind = Kind::ForgeDelivery;
     type Value = Delivery;
-    type Key<'a> = &'a str;
-
-    fn id(id: &str) -> String {
-        id.to_owned()
-    }
 }
 
 /// The ref or pull request that the watcher should check.

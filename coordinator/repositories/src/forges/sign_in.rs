@@ -8,7 +8,7 @@ use longshore_documents::accounts::{Person, Right};
 use longshore_documents::secrets::SecretsKey;
 use longshore_protocol::http::percent_encoded;
 use longshore_protocol::secret::{Sealed, SecretValue};
-use longshore_storage::store::documents::{Collection, Kind};
+use longshore_storage::store::documents::{Kind, StringKeyed};
 use longshore_wire::repositories::{ForgeKind, Repository, id_of};
 use reqwest::Method;
 use reqwest::header::ACCEPT;
@@ -39,14 +39,9 @@ pub struct SignInApp {
 /// The OAuth application of each Git host, by [`SignInApp::id`].
 pub struct SignInApps;
 
-impl Collection for SignInApps {
+impl StringKeyed for SignInApps {
     const KIND: Kind = Kind::SignInApp;
     type Value = SignInApp;
-    type Key<'a> = &'a str;
-
-    fn id(id: &str) -> String {
-        id.to_owned()
-    }
 }
 
 /// The response to a token request. GitHub responds with 200 even to an invalid code, and sets `error`.
