@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use longshore_pipeline::Pipeline;
-use longshore_protocol::event::Hello;
+use longshore_protocol::event::{AttemptId, Hello};
 use longshore_protocol::outcome::{CancelledBy, InfraCause};
-use longshore_protocol::{Attempt, ExecutionId, Incarnation, Outcome, RunId, WorkerId};
+use longshore_protocol::{ExecutionId, Incarnation, Outcome, RunId, WorkerId};
 
 use super::attempt_state::Follows;
 use super::check::{Checked, Illegal, ensure};
@@ -31,23 +31,27 @@ impl JournalState {
             Entry::WorkerReturned { worker } => self.set_alive(worker, true),
             Entry::LeaseEnded { worker } => self.set_alive(worker, false),
             Entry::Evaluated { run, execution, evaluation } => self.evaluated(*run, *execution, evaluation, at),
-            Entry::Dispatched { run, execution, attempt, queue, base, .. } => {
+            &Entry::Dispatched { run, execution, attempt, ref queue, ref base, .. } => {
                 let new = AttemptState::new(Some(queue.clone()), Some(base.clone()), at);
-                self.dispatched(*run, *execution, *attempt, new)
+                self.dispatched(&AttemptId { run, execution, attempt }, new)
             }
-            Entry::Accepted { run, execution, attempt, worker, number } => {
-                self.accepted(*run, *execution, *attempt, worker, *number, at)
+            &Entry::Accepted { run, execution, attempt, ref worker, number } => {
+                self.accepted(&AttemptId { run, execution, attempt }, worker, number, at)
             }
-            Entry::Started { run, execution, attempt, container } => {
-                self.started(*run, *execution, *attempt, container, at)
+            &Entry::Started { run, execution, attempt, ref container } => {
+                self.started(&AttemptId { run, execution, attempt }, container, at)
             }
-            Entry::Ended { run, execution, attempt, end } => self.ended(*run, *execution, *attempt, end, at),
+            &Entry::Ended { run, execution, attempt, ref end } => {
+                self.ended(&AttemptId { run, execution, attempt }, end, at)
+            }
             Entry::Retried { run, execution, because, not_before_ms } => {
                 self.retried(*run, *execution, *because, *not_before_ms)
             }
             Entry::Settled { run, execution, outcome } => self.settled(*run, *execution, outcome, at),
             Entry::RunSettled { run, outcome } => self.run_settled(*run, *outcome, at),
-            Entry::LogClosed { run, execution, attempt, gap } => self.log_closed(*run, *execution, *attempt, *gap),
+            &Entry::LogClosed { run, execution, attempt, gap } => {
+                self.log_closed(&AttemptId { run, execution, attempt }, gap)
+            }
             Entry::SnapshotDropped { run, execution, .. } => self.snapshot_dropped(*run, *execution),
             Entry::Released { run, execution } => self.released(*run, *execution),
             Entry::FilesLost { run, execution, reason } => self.files_lost(*run, *execution, reason),
@@ -55,15 +59,14 @@ impl JournalState {
             Entry::ClockJumped { run, by_ms } => self.run(*run).map(|run| run.clock_jumped(*by_ms, at)),
             Entry::Transferred { run, .. } => self.run(*run).map(drop),
             Entry::ImageResolved { run, name, found, row } => self.image_resolved(*run, name, found.as_ref(), *row, at),
-            Entry::Followed { run, execution, attempt, origin, log } => self.followed(
-                *run,
-                *execution,
-                *attempt,
-                Follows { origin: origin.clone(), log: log.clone(), sources: None, tried_again: false },
-                at,
-            ),
-            Entry::Reused { run, execution, attempt, shared } => self.reused(*run, *execution, *attempt, shared, at),
-            Entry::Detached { run, execution, attempt } => self.detached(*run, *execution, *attempt),
+            &Entry::Followed { run, execution, attempt, ref origin, ref log } => {
+                let follows = Follows { origin: origin.clone(), log: log.clone(), sources: None, tried_again: false };
+                self.followed(&AttemptId { run, execution, attempt }, follows, at)
+            }
+            &Entry::Reused { run, execution, attempt, ref shared } => {
+                self.reused(&AttemptId { run, execution, attempt }, shared, at)
+            }
+            &Entry::Detached { run, execution, attempt } => self.detached(&AttemptId { run, execution, attempt }),
             Entry::RowsPrepared { run, execution, data } => self.rows_prepared(*run, *execution, data),
             Entry::RowOpened { run, execution, opened } => match &opened.kept {
                 Some(kept) => self.row_reopened(*run, *execution, opened, kept, at),
@@ -249,9 +252,9 @@ impl JournalState {
         Ok(())
     }
 
-    fn log_closed(&mut self, id: RunId, execution: ExecutionId, attempt: Attempt, gap: LogGap) -> Checked {
-        let (run, index) = self.of(id, execution)?;
-        let number = (attempt.0 as usize).wrapping_sub(1);
+    fn log_closed(&mut self, claim: &AttemptId, gap: LogGap) -> Checked {
+        let (run, index) = self.of(claim.run, claim.execution)?;
+        let number = (claim.attempt.0 as usize).wrapping_sub(1);
         let closing = run.steps[index].attempts.get_mut(number).ok_or("there is no such attempt")?;
         ensure(closing.has_log(), "no worker wrote to this log")?;
         ensure(closing.end.is_some(), "the attempt has not ended")?;
@@ -261,7 +264,7 @@ impl JournalState {
         run.logs_detached -= u32::from(closing.detached);
         let Some(owner) = closing.owner.clone() else { return Ok(()) };
         let worker = self.workers.get_mut(&owner).expect("an owner has joined");
-        worker.spooled.remove(&AttemptKey { run: id, step: index, attempt });
+        worker.spooled.remove(&AttemptKey { run: claim.run, step: index, attempt: claim.attempt });
         Ok(())
     }
 }

@@ -1,6 +1,6 @@
 //! Applies the journal entries that record an attempt's dispatch, acceptance, start, end and retry.
 
-use longshore_protocol::event::AttemptResult;
+use longshore_protocol::event::{AttemptId, AttemptResult};
 use longshore_protocol::outcome::InfraCause;
 use longshore_protocol::{Attempt, ExecutionId, Outcome, RunId, WorkerId};
 
@@ -9,21 +9,15 @@ use super::{AttemptKey, AttemptState, JournalState, Run, Stage, Step, is_of_row}
 use crate::journal::{End, Millis, RetryCause};
 
 impl JournalState {
-    pub(super) fn dispatched(
-        &mut self,
-        run: RunId,
-        execution: ExecutionId,
-        attempt: Attempt,
-        new: AttemptState,
-    ) -> Checked {
-        let (run, step) = self.of(run, execution)?;
+    pub(super) fn dispatched(&mut self, claim: &AttemptId, new: AttemptState) -> Checked {
+        let (run, step) = self.of(claim.run, claim.execution)?;
         ensure(run.cancelled_by(step).is_none(), "the step is cancelled")?;
         ensure(!run.awaits_evaluation(step), "the step was not evaluated")?;
         ensure(!run.lacks_approval(step), "the step was not approved")?;
         let step = &mut run.steps[step];
         ensure(matches!(step.stage, Stage::Waiting { .. }), "the step is not waiting for an attempt")?;
         ensure(step.blockers == 0, "a step that it waits for has not passed")?;
-        ensure(attempt == step.last().next(), "attempts count up by one")?;
+        ensure(claim.attempt == step.last().next(), "attempts count up by one")?;
         step.attempts.push(new);
         step.stage = Stage::Attempting;
         Ok(())
@@ -36,20 +30,12 @@ impl JournalState {
         found.filter(|found| found.end.is_none()).ok_or("the attempt is not current")
     }
 
-    pub(super) fn accepted(
-        &mut self,
-        id: RunId,
-        execution: ExecutionId,
-        attempt: Attempt,
-        worker_id: &WorkerId,
-        number: u64,
-        at: Millis,
-    ) -> Checked {
+    pub(super) fn accepted(&mut self, claim: &AttemptId, worker_id: &WorkerId, number: u64, at: Millis) -> Checked {
         let worker = self.workers.get_mut(worker_id).ok_or("the worker never joined")?;
         ensure(worker.alive, "the worker's lease has ended")?;
-        let run = self.runs.get_mut(&id).ok_or("there is no such run")?;
-        let step = run.find(&execution).ok_or("the run has no such execution")?;
-        let current = Self::current(run, step, attempt)?;
+        let run = self.runs.get_mut(&claim.run).ok_or("there is no such run")?;
+        let step = run.find(&claim.execution).ok_or("the run has no such execution")?;
+        let current = Self::current(run, step, claim.attempt)?;
         ensure(current.owner.is_none(), "the attempt has an owner")?; // P5
         current.owner = Some(worker_id.clone());
         current.accepted_at = Some(at);
@@ -57,21 +43,14 @@ impl JournalState {
         // P7: the number 0 means that a heartbeat reported the attempt before the `accepted` event arrived. Use the
         // next event number, so that only heartbeats sent after that event can mark the attempt as lost.
         let number = if number == 0 { worker.number + 1 } else { number };
-        worker.owned.insert(AttemptKey { run: id, step, attempt }, number);
+        worker.owned.insert(AttemptKey { run: claim.run, step, attempt: claim.attempt }, number);
         Ok(())
     }
 
-    pub(super) fn started(
-        &mut self,
-        run: RunId,
-        execution: ExecutionId,
-        attempt: Attempt,
-        container: &str,
-        at: Millis,
-    ) -> Checked {
-        let run = self.runs.get_mut(&run).ok_or("there is no such run")?;
-        let step = run.find(&execution).ok_or("the run has no such execution")?;
-        let current = Self::current(run, step, attempt)?;
+    pub(super) fn started(&mut self, claim: &AttemptId, container: &str, at: Millis) -> Checked {
+        let run = self.runs.get_mut(&claim.run).ok_or("there is no such run")?;
+        let step = run.find(&claim.execution).ok_or("the run has no such execution")?;
+        let current = Self::current(run, step, claim.attempt)?;
         ensure(current.owner.is_some(), "the attempt has no owner")?;
         ensure(current.started_at.is_none(), "it started before")?;
         current.started_at = Some(at);
@@ -81,7 +60,7 @@ impl JournalState {
         if run.sandbox(step).is_some()
             && let Some(worker) = owner.as_ref().and_then(|owner| self.workers.get_mut(owner))
         {
-            worker.live_sandboxes.insert(AttemptKey { run: run.id, step, attempt });
+            worker.live_sandboxes.insert(AttemptKey { run: run.id, step, attempt: claim.attempt });
         }
         // P32: do not update the parent if this step belongs to a data set row and the parent does not. A row must not
         // change state outside itself. No update is needed either, because such a parent always has a snapshot.
@@ -95,20 +74,13 @@ impl JournalState {
         Ok(())
     }
 
-    pub(super) fn ended(
-        &mut self,
-        id: RunId,
-        execution: ExecutionId,
-        attempt: Attempt,
-        end: &End,
-        at: Millis,
-    ) -> Checked {
-        let (run, index) = self.of(id, execution)?;
-        let detached = run.steps[index].attempt(attempt).is_some_and(|attempt| attempt.detached);
+    pub(super) fn ended(&mut self, claim: &AttemptId, end: &End, at: Millis) -> Checked {
+        let (run, index) = self.of(claim.run, claim.execution)?;
+        let detached = run.steps[index].attempt(claim.attempt).is_some_and(|attempt| attempt.detached);
         if matches!(run.steps[index].stage, Stage::Waiting { .. }) && !detached {
-            return Self::ended_undispatched(&mut run.steps[index], attempt, end, at);
+            return Self::ended_undispatched(&mut run.steps[index], claim.attempt, end, at);
         }
-        let current = Self::current(run, index, attempt)?;
+        let current = Self::current(run, index, claim.attempt)?;
         match end {
             End::Finished(_) | End::Lost { .. } => ensure(current.owner.is_some(), "the attempt has no owner")?,
             // P11: a claimed attempt ends only when its worker reports the end, or when the worker's lease expires.
@@ -119,7 +91,7 @@ impl JournalState {
         current.end = Some(end.clone());
         current.ended_at = Some(at);
         let owner = current.owner.clone();
-        run.note_lacked_images(index, attempt); // P24
+        run.note_lacked_images(index, claim.attempt); // P24
         if !detached {
             let step = &mut run.steps[index];
             step.stage = Stage::Ended;
@@ -127,7 +99,7 @@ impl JournalState {
         }
         let Some(owner) = owner else { return Ok(()) };
         let worker = self.workers.get_mut(&owner).expect("an owner has joined");
-        let key = AttemptKey { run: id, step: index, attempt };
+        let key = AttemptKey { run: claim.run, step: index, attempt: claim.attempt };
         let number = worker.owned.remove(&key).expect("an owner owns its attempt");
         worker.live_sandboxes.remove(&key);
         worker.spooled.insert(key, number);
@@ -135,7 +107,7 @@ impl JournalState {
             && !detached
         {
             let engine = worker.hello.engine.clone();
-            self.run(id)?.note_files(index, result, engine, owner);
+            self.run(claim.run)?.note_files(index, result, engine, owner);
         }
         Ok(())
     }

@@ -5,6 +5,7 @@
 
 use longshore_pipeline::SnapshotRule;
 use longshore_protocol::cache::RecipeHash;
+use longshore_protocol::event::AttemptId;
 use longshore_protocol::{Attempt, ExecutionId, RunId, SnapshotId};
 
 use super::attempt_state::Follows;
@@ -139,34 +140,20 @@ impl Step {
 }
 
 impl JournalState {
-    pub(super) fn followed(
-        &mut self,
-        run: RunId,
-        execution: ExecutionId,
-        attempt: Attempt,
-        follows: Follows,
-        at: Millis,
-    ) -> Checked {
-        let (of, step) = self.of(run, execution)?;
+    pub(super) fn followed(&mut self, claim: &AttemptId, follows: Follows, at: Millis) -> Checked {
+        let (of, step) = self.of(claim.run, claim.execution)?;
         // Check only that the step is cached, not that its full cache key can be computed. In journals up to format 4,
         // a step could reuse a result before its service images were resolved.
         ensure(of.planned(step).cached.is_some(), "the step has no cache key")?;
         let new = AttemptState { follows: Some(Box::new(follows)), ..AttemptState::new(None, None, at) };
-        self.dispatched(run, execution, attempt, new)?;
-        self.run(run)?.logs_open += 1;
+        self.dispatched(claim, new)?;
+        self.run(claim.run)?.logs_open += 1;
         Ok(())
     }
 
-    pub(super) fn reused(
-        &mut self,
-        run: RunId,
-        execution: ExecutionId,
-        attempt: Attempt,
-        shared: &SharedResult,
-        at: Millis,
-    ) -> Checked {
-        let (run, step) = self.of(run, execution)?;
-        let current = Self::current(run, step, attempt)?;
+    pub(super) fn reused(&mut self, claim: &AttemptId, shared: &SharedResult, at: Millis) -> Checked {
+        let (run, step) = self.of(claim.run, claim.execution)?;
+        let current = Self::current(run, step, claim.attempt)?;
         let follows = current.follows.as_mut().ok_or("the attempt follows no other")?;
         follows.sources.clone_from(&shared.sources);
         follows.tried_again = shared.tried_again;
@@ -177,10 +164,10 @@ impl JournalState {
         Ok(())
     }
 
-    pub(super) fn detached(&mut self, run: RunId, execution: ExecutionId, attempt: Attempt) -> Checked {
-        let (run, step) = self.of(run, execution)?;
+    pub(super) fn detached(&mut self, claim: &AttemptId) -> Checked {
+        let (run, step) = self.of(claim.run, claim.execution)?;
         ensure(run.cancelled_by(step).is_some(), "the step is not cancelled")?;
-        let current = Self::current(run, step, attempt)?;
+        let current = Self::current(run, step, claim.attempt)?;
         ensure(current.owner.is_some() && !current.detached, "no worker runs the attempt for its step")?;
         current.detached = true;
         run.steps[step].stage = Stage::Ended;
