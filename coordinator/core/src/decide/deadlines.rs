@@ -122,10 +122,9 @@ impl Core {
     }
 
     pub(super) fn cancel_late_runs(&mut self, now: Millis, out: &mut Decision) {
-        while let Some(&(at, run)) = self.deadlines.first() {
-            if at > now {
-                break;
-            }
+        while let Some(&(at, run)) = self.deadlines.first()
+            && at <= now
+        {
             self.deadlines.pop_first();
             self.cancel(run, &CancelledBy::RunTimeout, now, out);
         }

@@ -307,10 +307,9 @@ impl Core {
 
     /// Looks at the steps whose backoff or deadline is over.
     fn wake(&mut self, now: Millis, out: &mut Decision) {
-        while let Some(&(at, run, step)) = self.timers.first() {
-            if at > now {
-                break;
-            }
+        while let Some(&(at, run, step)) = self.timers.first()
+            && at <= now
+        {
             self.timers.pop_first();
             if self.state.runs.contains_key(&run) {
                 self.changed.insert((run, step));

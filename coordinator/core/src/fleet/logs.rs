@@ -99,10 +99,9 @@ impl Logs {
     /// The logs to check now. The caller must close each or [expect](Self::expect_rest) it again.
     pub(crate) fn take_due(&mut self, tick: u64) -> Vec<AttemptKey> {
         let mut keys = Vec::new();
-        while let Some(&(due, key)) = self.due.first() {
-            if due > tick {
-                break;
-            }
+        while let Some(&(due, key)) = self.due.first()
+            && due <= tick
+        {
             self.due.pop_first();
             if let Some(log) = self.logs.get_mut(&key) {
                 log.due = None;

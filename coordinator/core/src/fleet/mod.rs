@@ -114,11 +114,8 @@ impl Fleet {
     pub(crate) fn set_snapshots(&mut self, worker: &WorkerId, snapshots: BTreeSet<SnapshotId>) -> Vec<SnapshotId> {
         let status = self.workers.entry(worker.clone()).or_default();
         for gone in status.snapshots.difference(&snapshots) {
-            if let Some(workers) = self.held_by.get_mut(gone) {
-                workers.remove(worker);
-                if workers.is_empty() {
-                    self.held_by.remove(gone);
-                }
+            if self.held_by.get_mut(gone).is_some_and(|workers| workers.remove(worker) && workers.is_empty()) {
+                self.held_by.remove(gone);
             }
         }
         let new: Vec<SnapshotId> = snapshots.difference(&status.snapshots).cloned().collect();

@@ -111,10 +111,7 @@ impl Transfers {
         for snapshot in self.of_run.remove(&run).unwrap_or_default() {
             let Some(copies) = self.snapshots.get_mut(&snapshot) else { continue };
             let of_run = (run, None)..=(run, Some(usize::MAX));
-            let gone: Vec<_> = copies.users.range(of_run.clone()).copied().filter(|(_, step)| is_gone(*step)).collect();
-            for user in gone {
-                copies.users.remove(&user);
-            }
+            copies.users.extract_if(of_run.clone(), |(_, step)| is_gone(*step)).for_each(drop);
             if copies.users.range(of_run).next().is_some() {
                 self.of_run.entry(run).or_default().insert(snapshot);
                 continue;

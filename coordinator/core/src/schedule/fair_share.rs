@@ -250,10 +250,9 @@ impl FairShare {
     /// elapsed time. So an attempt needs only a few dozen charges however long it runs, and is never charged more than
     /// a quarter in advance.
     pub(crate) fn time_passed(&mut self, now: Millis) {
-        while let Some(&(at, run, step)) = self.due.first() {
-            if at > now {
-                break;
-            }
+        while let Some(&(at, run, step)) = self.due.first()
+            && at <= now
+        {
             self.due.pop_first();
             let Some(bill) = self.bills.get_mut(&(run, step)) else { continue };
             let elapsed = now.saturating_sub(bill.accepted_at.unwrap_or(now));

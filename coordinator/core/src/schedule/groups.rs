@@ -91,10 +91,9 @@ impl Groups {
         let mut admitted = Vec::new();
         for name in std::mem::take(&mut self.changed) {
             let Some(group) = self.groups.get_mut(&name) else { continue };
-            while let Some(first) = group.waiting.first_entry() {
-                if group.holders.len() >= *first.get() as usize {
-                    break;
-                }
+            while let Some(first) = group.waiting.first_entry()
+                && group.holders.len() < *first.get() as usize
+            {
                 let ((_, _, run, step), _) = first.remove_entry();
                 group.holders.insert((run, step));
                 admitted.push((run, step));

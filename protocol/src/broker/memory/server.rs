@@ -242,16 +242,10 @@ impl Server {
     pub(super) fn close(&self, connection: u64) {
         let mut state = self.state.lock();
         state.connections.remove(&connection);
-        let ids: Vec<ConsumerId> = state
-            .consumers
-            .iter()
-            .filter(|(_, consumer)| consumer.connection == connection)
-            .map(|(id, _)| *id)
-            .collect();
         // Remove all of the connection's consumers before requeueing their messages. Otherwise a requeued message could
         // be delivered to a consumer that is about to be removed.
-        let removed: Vec<ConsumerState> = ids.iter().filter_map(|id| state.consumers.remove(id)).collect();
-        for consumer in removed {
+        let removed: Vec<_> = state.consumers.extract_if(.., |_, consumer| consumer.connection == connection).collect();
+        for (_, consumer) in removed {
             consumer.changed.notify_one();
             state.take_back(&consumer.queue, consumer.unacked.into_values());
         }
