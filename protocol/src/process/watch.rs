@@ -5,7 +5,7 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+use parking_lot::{RwLock, RwLockReadGuard};
 use tokio::sync::Notify;
 
 /// A value whose changes can be awaited.
@@ -29,16 +29,6 @@ struct ChannelState<T> {
     version: u64,
     senders: usize,
     receivers: usize,
-}
-
-impl<T> Shared<T> {
-    fn read(&self) -> RwLockReadGuard<'_, ChannelState<T>> {
-        self.state.read()
-    }
-
-    fn write(&self) -> RwLockWriteGuard<'_, ChannelState<T>> {
-        self.state.write()
-    }
 }
 
 /// Changes the value.
@@ -78,7 +68,7 @@ impl<T> Sender<T> {
 
     /// A new receiver, which has seen the current value.
     pub fn subscribe(&self) -> Receiver<T> {
-        let mut state = self.0.write();
+        let mut state = self.0.state.write();
         state.receivers += 1;
         let seen = state.version;
         drop(state);
@@ -87,7 +77,7 @@ impl<T> Sender<T> {
 
     /// The value.
     pub fn borrow(&self) -> Ref<'_, T> {
-        Ref(self.0.read())
+        Ref(self.0.state.read())
     }
 
     /// Changes the value in place.
@@ -100,7 +90,7 @@ impl<T> Sender<T> {
 
     /// Changes the value in place. Wakes receivers only if `change` returns true.
     pub fn send_if_modified(&self, change: impl FnOnce(&mut T) -> bool) -> bool {
-        let mut state = self.0.write();
+        let mut state = self.0.state.write();
         let changed = change(&mut state.value);
         state.version += u64::from(changed);
         drop(state);
@@ -119,7 +109,7 @@ impl<T> Sender<T> {
 
     /// Whether there are no receivers.
     pub fn is_closed(&self) -> bool {
-        self.0.read().receivers == 0
+        self.0.state.read().receivers == 0
     }
 
     /// Waits until there are no receivers.
@@ -143,14 +133,14 @@ impl<T: Default> Default for Sender<T> {
 
 impl<T> Clone for Sender<T> {
     fn clone(&self) -> Self {
-        self.0.write().senders += 1;
+        self.0.state.write().senders += 1;
         Self(Arc::clone(&self.0))
     }
 }
 
 impl<T> Drop for Sender<T> {
     fn drop(&mut self) {
-        let mut state = self.0.write();
+        let mut state = self.0.state.write();
         state.senders -= 1;
         let last = state.senders == 0;
         drop(state);
@@ -163,12 +153,12 @@ impl<T> Drop for Sender<T> {
 impl<T> Receiver<T> {
     /// The value.
     pub fn borrow(&self) -> Ref<'_, T> {
-        Ref(self.shared.read())
+        Ref(self.shared.state.read())
     }
 
     /// The value. Marks it as seen.
     pub fn borrow_and_update(&mut self) -> Ref<'_, T> {
-        let state = self.shared.read();
+        let state = self.shared.state.read();
         self.seen = state.version;
         Ref(state)
     }
@@ -178,13 +168,13 @@ impl<T> Receiver<T> {
     /// # Errors
     /// If all senders are gone.
     pub fn has_changed(&self) -> Result<bool, Closed> {
-        let state = self.shared.read();
+        let state = self.shared.state.read();
         if state.senders == 0 { Err(Closed) } else { Ok(state.version != self.seen) }
     }
 
     /// Marks the current value as seen.
     pub fn mark_unchanged(&mut self) {
-        self.seen = self.shared.read().version;
+        self.seen = self.shared.state.read().version;
     }
 
     /// Waits for a value that has not been seen.
@@ -196,7 +186,7 @@ impl<T> Receiver<T> {
             let mut changed = std::pin::pin!(self.shared.changed.notified());
             changed.as_mut().enable();
             {
-                let state = self.shared.read();
+                let state = self.shared.state.read();
                 if state.version != self.seen {
                     self.seen = state.version;
                     return Ok(());
@@ -218,7 +208,7 @@ impl<T> Receiver<T> {
             let mut changed = std::pin::pin!(self.shared.changed.notified());
             changed.as_mut().enable();
             let closed = {
-                let state = self.shared.read();
+                let state = self.shared.state.read();
                 self.seen = state.version;
                 if condition(&state.value) {
                     return Ok(Ref(state));
@@ -235,14 +225,14 @@ impl<T> Receiver<T> {
 
 impl<T> Clone for Receiver<T> {
     fn clone(&self) -> Self {
-        self.shared.write().receivers += 1;
+        self.shared.state.write().receivers += 1;
         Self { shared: Arc::clone(&self.shared), seen: self.seen }
     }
 }
 
 impl<T> Drop for Receiver<T> {
     fn drop(&mut self) {
-        let mut state = self.shared.write();
+        let mut state = self.shared.state.write();
         state.receivers -= 1;
         let last = state.receivers == 0;
         drop(state);

@@ -149,10 +149,6 @@ impl Fleet {
         self.held_by.get(snapshot).into_iter().chain(fetched).flatten()
     }
 
-    pub(crate) fn disk_is_full(&self, worker: &WorkerId) -> bool {
-        self.workers.get(worker).is_some_and(|status| status.disk_full)
-    }
-
     /// The reason why a live worker might take no steps for a long time, as a message for the user (P27, P30). Steps
     /// that are waiting for such a worker go to other workers.
     pub(crate) fn unavailable(&self, worker: &WorkerId) -> Option<String> {

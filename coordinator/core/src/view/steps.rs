@@ -83,7 +83,7 @@ impl Core {
                 parked: status.map_or(0, |status| status.parked),
                 spares: status.and_then(|status| status.spares),
                 disk_free_bytes: status.and_then(|status| status.disk_free_bytes),
-                disk_full: self.fleet.disk_is_full(id),
+                disk_full: status.is_some_and(|status| status.disk_full),
                 token_refused: status.is_some_and(|status| status.token_refused),
                 draining: status.is_some_and(|status| status.draining),
             }

@@ -22,7 +22,7 @@ pub(super) fn now(timeline: &Timeline<'_>, present: Option<&LiveStep>) -> Vec<St
         StepPhase::Queued => queued(timeline, present),
         StepPhase::Preparing | StepPhase::Running => at_worker(timeline, present),
     };
-    if timeline.is_cancelled() {
+    if timeline.cancelled {
         now.push("it was cancelled: it ends when its worker reports that, or when the worker's lease ends".to_owned());
     }
     now

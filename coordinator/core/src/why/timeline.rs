@@ -30,6 +30,7 @@ pub(super) struct Timeline<'a> {
     pub(super) attempt: Option<CurrentAttempt<'a>>,
     pub(super) backoff_until: Option<Millis>,
     pub(super) retries: Retries,
+    /// Whether the step or its run was cancelled.
     pub(super) cancelled: bool,
     /// The step waits for an approval.
     pub(super) is_asking: bool,
@@ -152,11 +153,6 @@ impl<'a> Timeline<'a> {
     pub(super) fn rebuild_of_parent(&self) -> Option<String> {
         let rebuild = self.progress.rebuilds_of(self.parent?).find(|rebuild| !self.progress.is_settled(*rebuild))?;
         Some(self.name_of(rebuild))
-    }
-
-    /// Whether the step or its run was cancelled.
-    pub(super) fn is_cancelled(&self) -> bool {
-        self.cancelled
     }
 
     /// P18: whether two attempts must never run at the same time.

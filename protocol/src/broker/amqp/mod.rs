@@ -142,9 +142,6 @@ impl Broker for AmqpBroker {
     }
 
     fn close(&self) -> BoxFuture<'_, ()> {
-        async move {
-            self.connections.close().await;
-        }
-        .boxed()
+        self.connections.close().boxed()
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use lapin::Channel;
 use lapin::options::{BasicConsumeOptions, BasicQosOptions, QueueDeleteOptions};
 use lapin::types::{FieldTable, ShortString};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use super::address;
@@ -61,7 +61,7 @@ impl Subscriber {
             };
             // Stop tracking the channel, because the request has finished. The channel now belongs to the subscription,
             // or is closed.
-            *self.unfinished() = None;
+            *self.unfinished.lock() = None;
             match consuming {
                 Ok((channel, deliveries)) => {
                     let queue = self.queue.name.as_str().into();
@@ -123,7 +123,7 @@ impl Subscriber {
         let is_quorum = matches!(self.queue.kind, QueueKind::Quorum { .. });
         let mut consuming = pin!(session.answer(async {
             let channel = session.channel().await?;
-            *self.unfinished() = Some(channel.clone());
+            *self.unfinished.lock() = Some(channel.clone());
             // Set the prefetch per consumer, because quorum queues refuse a per-channel prefetch.
             channel.basic_qos(self.prefetch, BasicQosOptions { global: false }).await?;
             let consume = BasicConsumeOptions::default();
@@ -167,17 +167,13 @@ impl Subscriber {
     /// request, which can take long if the queue is slow. The channel is closed even if we stop waiting for the
     /// confirmation.
     async fn close_unfinished(&self) {
-        let channel = self.unfinished().take();
+        let channel = self.unfinished.lock().take();
         if let Some(channel) = channel {
             let closing = channel.close(200, "given up".into());
             if tokio::time::timeout(CLOSE_TIMEOUT, closing).await.is_err() {
                 tracing::debug!(queue = self.queue.name, "the broker closes an abandoned channel later");
             }
         }
-    }
-
-    fn unfinished(&self) -> MutexGuard<'_, Option<Channel>> {
-        self.unfinished.lock()
     }
 }
 
