@@ -88,19 +88,16 @@ mod kind {
 
 /// Appends a message's frame. On an error `out` does not change.
 pub fn encode<M: Message>(message: &M, out: &mut Vec<u8>) -> Result<(), WireError> {
-    let start = out.len();
-    framed(out, start, |out| message.write(out)).inspect_err(|_| out.truncate(start))
+    framed(out, |out| message.write(out))
 }
 
 /// Appends a [`ToSupervisor::InjectData`] frame to `out`, directly from borrowed bytes. One frame takes at most
 /// [`FRAME_BYTES_MAX`] minus one bytes.
 pub fn encode_inject_data(bytes: &[u8], out: &mut Vec<u8>) -> Result<(), WireError> {
-    let start = out.len();
-    let write = |out: &mut Vec<u8>| {
+    framed(out, |out| {
         out.extend_from_slice(bytes);
         Ok(kind::INJECT_DATA)
-    };
-    framed(out, start, write).inspect_err(|_| out.truncate(start))
+    })
 }
 
 /// Appends a [`FromSupervisor::Output`] frame to `out`, directly from borrowed bytes. The bytes are given as two
@@ -114,8 +111,7 @@ pub fn encode_output(
     parts: [&[u8]; 2],
     out: &mut Vec<u8>,
 ) -> Result<(), WireError> {
-    let start = out.len();
-    let write = |out: &mut Vec<u8>| {
+    framed(out, |out| {
         out.push(match stream {
             Stream::Stdout => 1,
             Stream::Stderr => 2,
@@ -129,20 +125,17 @@ pub fn encode_output(
             out.extend_from_slice(part);
         }
         Ok(kind::OUTPUT)
-    };
-    framed(out, start, write).inspect_err(|_| out.truncate(start))
+    })
 }
 
-fn framed(
-    out: &mut Vec<u8>,
-    start: usize,
-    write: impl FnOnce(&mut Vec<u8>) -> Result<u8, WireError>,
-) -> Result<(), WireError> {
+/// Appends a frame whose payload `write` appends, and whose kind it returns. On an error `out` does not change.
+fn framed(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> Result<u8, WireError>) -> Result<(), WireError> {
+    let start = out.len();
     out.extend_from_slice(&[0; HEAD_BYTES]);
-    let kind = write(out)?;
+    let kind = write(out).inspect_err(|_| out.truncate(start))?;
     let bytes = out.len() - start - HEAD_BYTES + 1;
     let length = u32::try_from(bytes).ok().filter(|_| bytes <= FRAME_BYTES_MAX);
-    let length = length.ok_or(WireError::TooLong { bytes })?;
+    let length = length.ok_or(WireError::TooLong { bytes }).inspect_err(|_| out.truncate(start))?;
     out[start..start + 4].copy_from_slice(&length.to_le_bytes());
     out[start + 4] = kind;
     Ok(())
