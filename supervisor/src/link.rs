@@ -188,7 +188,7 @@ impl Link {
         match recv(&connection.socket, &mut self.scratch[..], RecvFlags::empty()) {
             Ok((_, 0)) => Err(Lost::Closed),
             Ok((_, read)) => {
-                connection.decoder.push(&self.scratch[..read]);
+                let _ = connection.decoder.push(&self.scratch[..read]); // `pop` takes the messages
                 Ok(true)
             }
             Err(Errno::AGAIN | Errno::INTR) => Ok(false),

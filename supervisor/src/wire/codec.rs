@@ -166,13 +166,11 @@ impl<M: Message> Decoder<M> {
     /// Adds received bytes, and returns an iterator over the complete messages. Messages that the caller does not
     /// consume remain available to the next `push` or [`Self::pop`]. After a decoding error, every call returns that
     /// same error.
-    pub fn push(&mut self, bytes: &[u8]) -> Decoded<'_, M> {
-        if self.taken > 0 {
-            self.buffer.drain(..self.taken);
-            self.taken = 0;
-        }
+    pub fn push(&mut self, bytes: &[u8]) -> impl Iterator<Item = Result<M, WireError>> {
+        self.buffer.drain(..self.taken);
+        self.taken = 0;
         self.buffer.extend_from_slice(bytes);
-        Decoded { decoder: self }
+        std::iter::from_fn(move || self.pop())
     }
 
     /// The next complete message.
@@ -199,20 +197,6 @@ impl<M: Message> Decoder<M> {
                 return Some(Ok(message));
             }
         }
-    }
-}
-
-/// The messages that [`Decoder::push`] returns.
-#[derive(Debug)]
-pub struct Decoded<'a, M> {
-    decoder: &'a mut Decoder<M>,
-}
-
-impl<M: Message> Iterator for Decoded<'_, M> {
-    type Item = Result<M, WireError>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        self.decoder.pop()
     }
 }
 

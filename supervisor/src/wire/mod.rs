@@ -37,7 +37,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 pub use codec::{
-    Decoded, Decoder, FRAME_BYTES_MAX, Message, OUTPUT_BYTES_MAX, WireError, encode, encode_inject_data, encode_output,
+    Decoder, FRAME_BYTES_MAX, Message, OUTPUT_BYTES_MAX, WireError, encode, encode_inject_data, encode_output,
 };
 pub use contents::{Contents, EXIT_PLACEHOLDER, MARKER, SparseFile};
 pub use guards::{Guards, Hit, KEY_BYTES, KEY_FILE, PROBES, PROXY_PORT, PROXY_SOCKET};
