@@ -226,7 +226,5 @@ fn answer_about_files(result: Result<(), InjectFailed>) -> FromSupervisor {
 }
 
 fn shorten(reason: &mut String) {
-    if reason.len() > REASON_BYTES_MAX {
-        reason.truncate(reason.floor_char_boundary(REASON_BYTES_MAX));
-    }
+    reason.truncate(reason.floor_char_boundary(REASON_BYTES_MAX));
 }

@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 use std::io;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use longshore_supervisor::wire::{
     CannotStart, CommandState, Exited, FromSupervisor, OUTPUT_BYTES_MAX, Started, SupervisorHello, ToSupervisor,
@@ -159,6 +160,7 @@ impl Supervisor {
         // Do not wait in `poll` if the command has exited and its pipes still have to be drained.
         let at_once = self.command.as_ref().is_some_and(Command::is_draining) && streams.iter().any(Option::is_some);
         let timeout_ms = if at_once || self.has_made_room { 0 } else { self.timeout_ms() };
+        let timeout = Timespec::try_from(Duration::from_millis(timeout_ms)).expect("INVARIANT: at most `LOOK_MS_MAX`");
 
         let mut fds = Vec::with_capacity(4);
         fds.push(PollFd::new(&self.signals, PollFlags::IN));
@@ -179,7 +181,7 @@ impl Supervisor {
             fds.extend(others.map(|(descriptor, flags)| PollFd::from_borrowed_fd(descriptor, flags)));
         }
         // An error means an interrupting signal or a lack of memory. In both cases the loop simply runs again.
-        let _ = poll(&mut fds, Some(&timespec(timeout_ms)));
+        let _ = poll(&mut fds, Some(&timeout));
         let is_ready = |at: usize| !fds[at].revents().is_empty();
         if is_ready(0) {
             self.signals.drain();
@@ -274,9 +276,4 @@ impl Supervisor {
             self.link.send(&FromSupervisor::Exited(Exited { id: command.id.clone(), exit }));
         }
     }
-}
-
-fn timespec(ms: u64) -> Timespec {
-    let part = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
-    Timespec { tv_sec: part(ms / 1000), tv_nsec: part(ms % 1000) * 1_000_000 }
 }

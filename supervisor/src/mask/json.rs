@@ -35,9 +35,8 @@ pub(super) struct InnerValue {
 pub(super) fn values(secret: &str) -> Vec<InnerValue> {
     let mut values = Vec::new();
     collect_in_text(secret, "", &mut values);
-    let (mut credentials, others): (Vec<_>, Vec<_>) = values.into_iter().partition(|value| value.is_credential);
-    credentials.extend(others);
-    credentials
+    values.sort_by_key(|value| !value.is_credential);
+    values
 }
 
 fn collect_in_text(text: &str, field: &str, values: &mut Vec<InnerValue>) {
