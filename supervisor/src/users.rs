@@ -3,7 +3,7 @@
 //! This module parses the files itself, because the C library's lookup would load the image's NSS modules into this
 //! statically linked program. The rules are Docker's (moby `user.GetExecUser`).
 
-use std::fs::{File, Metadata, OpenOptions};
+use std::fs::{Metadata, OpenOptions};
 use std::io::Read;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 
@@ -66,26 +66,20 @@ pub(crate) fn blocking_table() -> Option<&'static str> {
 fn read(path: &str) -> String {
     let mut bytes = Vec::new();
     let opened = OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK | libc::O_NOCTTY).open(path);
-    if let Ok(file) = opened.and_then(regular) {
+    if let Ok(file) = opened
+        && file.metadata().is_ok_and(|about| about.is_file())
+    {
         // Ignore a read error, and use the part of the user or group table that was read.
         let _ = file.take(TABLE_BYTES_MAX).read_to_end(&mut bytes);
     }
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-fn regular(file: File) -> std::io::Result<File> {
-    if file.metadata()?.is_file() { Ok(file) } else { Err(std::io::ErrorKind::InvalidInput.into()) }
-}
-
 fn resolve(user: &str, passwd: &str, group: &str) -> Result<Identity, String> {
     let (name, group_name) = user.split_once(':').unwrap_or((user, ""));
     let name = if name.is_empty() { "0" } else { name };
-    let number = |text: &str| text.parse::<u32>().ok().filter(|id| i32::try_from(*id).is_ok());
-    let is = |text: &str, id: &str| number(text).is_some() && number(text) == number(id);
-    let entry = table(passwd).find(|fields| match fields[..] {
-        [known, _, uid, ..] => known == name || is(name, uid),
-        _ => false,
-    });
+
+    let entry = entry_of(passwd, name);
     let field = |at: usize| entry.as_ref().and_then(|fields| fields.get(at).copied());
     let uid = field(2).and_then(number).or(number(name));
     let uid = uid.ok_or_else(|| format!("no user {name} in the container's /etc/passwd"))?;
@@ -104,17 +98,23 @@ fn resolve(user: &str, passwd: &str, group: &str) -> Result<Identity, String> {
             .filter(|_| !known.is_empty())
             .collect();
     } else {
-        let named = table(group).find(|fields| match fields[..] {
-            [known, _, gid, ..] => known == group_name || is(group_name, gid),
-            _ => false,
-        });
-        let gid = named.and_then(|fields| number(fields[2])).or(number(group_name));
+        let gid = entry_of(group, group_name).and_then(|fields| number(fields[2])).or(number(group_name));
         identity.gid = gid.ok_or_else(|| format!("no group {group_name} in the container's /etc/group"))?;
     }
     identity.groups.retain(|gid| *gid != identity.gid);
     identity.groups.insert(0, identity.gid);
     identity.groups.dedup();
     Ok(identity)
+}
+
+/// Finds a user or a group by its name or its id.
+fn entry_of<'a>(text: &'a str, name: &str) -> Option<Vec<&'a str>> {
+    let is_id = |id: &str| number(name).is_some() && number(name) == number(id);
+    table(text).find(|fields| matches!(fields[..], [known, _, id, ..] if known == name || is_id(id)))
+}
+
+fn number(text: &str) -> Option<u32> {
+    text.parse().ok().filter(|id: &u32| i32::try_from(*id).is_ok())
 }
 
 fn table(text: &str) -> impl Iterator<Item = Vec<&str>> {
