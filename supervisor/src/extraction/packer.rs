@@ -68,16 +68,14 @@ impl<W: Write> Packer<W> {
         request: &Extract,
         mut pack: impl FnMut(&mut Self, &super::Pattern) -> Result<(), PackError>,
     ) -> io::Result<Extracted> {
-        let seen = HashSet::new();
-        let missing = Vec::new();
         let mut packer = Self {
             tar: Builder::new(out),
             bytes_left: request.bytes_max,
             with_metadata: request.with_metadata,
-            seen,
+            seen: HashSet::new(),
             is_last: false,
             files: 0,
-            missing,
+            missing: Vec::new(),
             matched: false,
         };
         let patterns = &request.patterns;

@@ -31,12 +31,8 @@ pub(super) async fn read_file(
     path: &str,
     bytes_max: usize,
 ) -> Result<Option<Vec<u8>>, EngineError> {
-    let request = Extract {
-        workdir: None,
-        patterns: vec![path.to_owned()],
-        bytes_max: bytes_max as u64 + FRAMING_BYTES,
-        ..Extract::default()
-    };
+    let request =
+        Extract { patterns: vec![path.to_owned()], bytes_max: bytes_max as u64 + FRAMING_BYTES, ..Extract::default() };
     let refused = |reason| EngineError::Refused { operation: "read a file", status: 500, reason };
     let mut tar = Vec::new();
     match commands.extract(container, &request, &mut tar).await? {

@@ -5,6 +5,7 @@ use std::path::{Component, Path, PathBuf};
 use bollard::models::{self, ContainerConfig, HostConfig, MountPoint, MountType};
 use serde_json::{Value, json};
 
+use crate::body::is_set;
 use crate::error::{Error, Result};
 
 /// The options of `-v` that change nothing here: the defaults, and those for security labels and Docker Desktop.
@@ -102,7 +103,7 @@ fn is_served(option: &str, value: &Value) -> bool {
     match option {
         "CreateMountpoint" | "SizeBytes" | "Labels" => true,
         "Propagation" => matches!(value.as_str(), Some("" | "private" | "rprivate")),
-        _ => [json!(null), json!(false), json!(0), json!(""), json!([]), json!({})].contains(value),
+        _ => !is_set(value),
     }
 }
 
