@@ -91,11 +91,11 @@ pub(crate) enum Command {
     /// Submit a pipeline to a fleet, or to `longshore up`
     Submit(SubmitArgs),
     /// Follow a run on a fleet until it finishes
-    Watch(WatchArgs),
+    Watch(OneRunArgs),
     /// Print the output of a run's steps
     Logs(LogsArgs),
     /// Show a run and its steps
-    Show(ShowArgs),
+    Show(OneRunArgs),
     /// Summarise, print or compare the results of a run's rows
     Results(ResultsArgs),
     /// Download the outputs of a step
@@ -131,7 +131,7 @@ pub(crate) enum Command {
     /// Print the script that completes commands and flags in a shell
     Completion(CompletionArgs),
     /// List a fleet's workers
-    Workers(WorkersArgs),
+    Workers(Remote),
     /// Let a worker finish its running steps without taking new ones
     Drain(DrainArgs),
     /// Add, list or revoke a fleet's tokens
@@ -305,16 +305,6 @@ pub(crate) struct SubmitArgs {
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct WatchArgs {
-    /// The run: its id, its short id, its commit, or `last`
-    #[arg(default_value = "last")]
-    pub(crate) run: String,
-
-    #[command(flatten)]
-    pub(crate) remote: Remote,
-}
-
-#[derive(Args, Debug)]
 #[command(group = ArgGroup::new("one").args(["step", "row"]).multiple(true))]
 pub(crate) struct LogsArgs {
     /// The run: its id, its short id, its commit, or `last`
@@ -344,7 +334,7 @@ pub(crate) struct LogsArgs {
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct ShowArgs {
+pub(crate) struct OneRunArgs {
     /// The run: its id, its short id, its commit, or `last`
     #[arg(default_value = "last")]
     pub(crate) run: String,
@@ -399,12 +389,6 @@ pub(crate) struct ReplayArgs {
     /// Directory of a coordinator, or state directory of runs on this machine [default: your state directory]
     #[arg(long, value_name = "DIR")]
     pub(crate) state: Option<PathBuf>,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct WorkersArgs {
-    #[command(flatten)]
-    pub(crate) remote: Remote,
 }
 
 #[derive(Args, Debug)]

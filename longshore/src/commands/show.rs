@@ -8,7 +8,7 @@ use longshore_wire::repositories::labels::{NUMBER, REPOSITORY, TITLE};
 use longshore_wire::workers::Hosts;
 
 use super::log_tail::{NOT_READABLE, cause_lines, log_tail, tests_text};
-use crate::cli::{Output, ShowArgs};
+use crate::cli::{OneRunArgs, Output};
 use crate::failure::Failure;
 use crate::render::format::{bytes, counted, duration, local_time, outcome_text};
 use crate::render::rows::{containers_table, next_commands, rows_table};
@@ -22,7 +22,7 @@ use crate::runs;
 /// The length at which output values are truncated to fit one terminal line. `--output json` prints them in full.
 const VALUE_CHARS_MAX: usize = 72;
 
-pub(super) async fn run(args: &ShowArgs, output: Output) -> Result<u8, Failure> {
+pub(super) async fn run(args: &OneRunArgs, output: Output) -> Result<u8, Failure> {
     let (runs, run) = runs::find(&args.remote, &args.run).await?;
     let client = runs.client(run)?;
     let view = client.run(run).await?;

@@ -2,7 +2,7 @@
 
 use longshore_core::view::WorkerView;
 
-use crate::cli::{Output, WorkersArgs};
+use crate::cli::{Output, Remote};
 use crate::failure::Failure;
 use crate::render::format::{bytes, counted};
 use crate::render::style::{Colour, Style};
@@ -10,8 +10,8 @@ use crate::render::table::Table;
 use crate::render::{json, screen};
 use crate::runs;
 
-pub(super) async fn run(args: &WorkersArgs, output: Output) -> Result<u8, Failure> {
-    let workers = runs::fleet(&args.remote)?.workers().await?;
+pub(super) async fn run(remote: &Remote, output: Output) -> Result<u8, Failure> {
+    let workers = runs::fleet(remote)?.workers().await?;
     let text = match output {
         Output::Json => json::lines("worker", &workers),
         Output::Text if workers.is_empty() => "no workers yet; start one with `longshore worker`\n".to_owned(),
