@@ -21,6 +21,7 @@ use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use longshore_protocol::BlobHash;
+use longshore_protocol::files::unless_missing;
 use longshore_protocol::process::{blocking, wall_ms};
 use tokio::sync::RwLock;
 use tokio_util::io::ReaderStream;

@@ -139,7 +139,7 @@ impl Supervisors {
             claimed => return claimed.map(Some),
         };
         let has_layers = || self.api.list_images(BASES).map_ok(|bases| !bases.is_empty());
-        if status < 500 || self.is_hopeless() || !self.mounter.had_layers.get_or_try_init(has_layers).await? {
+        if status < 500 || self.is_hopeless() || !*self.mounter.had_layers.get_or_try_init(has_layers).await? {
             return Ok(None);
         }
         self.mounter.helper.expect_to_work().await;

@@ -141,11 +141,11 @@ async fn on_docker_a_step_leaves_every_trace_and_the_next_finds_none() {
         echo 192.0.2.1 left >> /etc/hosts; echo search left >> /etc/resolv.conf; touch /dev/shm/left /dev/mqueue/left
         cp /run/secrets/key /dev/shm/key; head -c 100000000 /dev/zero | tail | wc -c
         until [ -S /dev/log ] && netstat -ltn | grep -q 8080 && [ $(wc -l < /proc/sysvipc/sem) = 2 ]; do :; done";
-    const LOOK: &str = r#"
+    const LOOK: &str = r"
         grep -lx 'sleep\|nc\|syslogd' /proc/[0-9]*/comm || true; cat /proc/sysvipc/*; netstat -ltn; env | sort
         ls -A /dev /dev/shm /dev/mqueue; ls /run/secrets 2>&1 || true; cat /etc/hosts /etc/resolv.conf
         grep -E '^(Cap|Seccomp|NoNewPrivs)' /proc/self/status; cat /proc/self/cgroup
-        cut -d' ' -f5,6 /proc/self/mountinfo | sort"#;
+        cut -d' ' -f5,6 /proc/self/mountinfo | sort";
     let bench = supervised().await;
     let container = bench.resettable(bench.spec("true")).await;
     let before = bench.run_in(&container, LOOK).await.text();
