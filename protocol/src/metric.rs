@@ -21,7 +21,24 @@ pub struct MetricDoc {
     /// A description of the metric in one sentence.
     pub help: &'static str,
     /// Each label with its possible values; an empty list if they are not known in advance.
-    pub labels: &'static [(&'static str, &'static [&'static str])],
+    pub labels: Labels,
+}
+
+type Labels = &'static [(&'static str, &'static [&'static str])];
+
+/// Describes a counter.
+pub const fn counter(name: &'static str, help: &'static str, labels: Labels) -> MetricDoc {
+    MetricDoc { name, kind: MetricKind::Counter, help, labels }
+}
+
+/// Describes a gauge.
+pub const fn gauge(name: &'static str, help: &'static str, labels: Labels) -> MetricDoc {
+    MetricDoc { name, kind: MetricKind::Gauge, help, labels }
+}
+
+/// Describes a histogram.
+pub const fn histogram(name: &'static str, help: &'static str, labels: Labels) -> MetricDoc {
+    MetricDoc { name, kind: MetricKind::Histogram, help, labels }
 }
 
 /// Describes every metric, and initializes those whose label values are known, so that the first scrape shows them as
@@ -44,7 +61,7 @@ pub fn describe_and_touch(table: &[MetricDoc]) {
 }
 
 /// Every combination of the labels' values; none if the values of a label are not known in advance.
-fn combinations(labels: &[(&'static str, &'static [&'static str])]) -> Vec<Vec<metrics::Label>> {
+fn combinations(labels: Labels) -> Vec<Vec<metrics::Label>> {
     labels.iter().fold(vec![Vec::new()], |combinations, (name, values)| {
         combinations
             .iter()

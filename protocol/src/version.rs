@@ -5,18 +5,17 @@
 
 use std::sync::OnceLock;
 
-use crate::metric::{MetricDoc, MetricKind, describe_and_touch};
+use crate::metric::{MetricDoc, describe_and_touch, gauge};
 
 /// The release, such as `0.3.0`.
 pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
 /// The metric that reports Longshore's version. Every process exports it.
-pub const BUILD_INFO: MetricDoc = MetricDoc {
-    name: "longshore_build_info",
-    kind: MetricKind::Gauge,
-    help: "Always 1. The labels name the release and the commit that the program was built from.",
-    labels: &[("version", &[]), ("commit", &[])],
-};
+pub const BUILD_INFO: MetricDoc = gauge(
+    "longshore_build_info",
+    "Always 1. The labels name the release and the commit that the program was built from.",
+    &[("version", &[]), ("commit", &[])],
+);
 
 static COMMIT: OnceLock<&'static str> = OnceLock::new();
 

@@ -8,7 +8,7 @@ use longshore_engine::call_limits;
 use longshore_engine::namespace_metrics::NAMESPACE_METRICS;
 use longshore_protocol::Outcome;
 use longshore_protocol::broker::DEAD_LETTERS_METRIC;
-use longshore_protocol::metric::{MetricDoc, MetricKind, describe_and_touch};
+use longshore_protocol::metric::{MetricDoc, counter, describe_and_touch, gauge, histogram};
 use longshore_protocol::outcome::InfraCause;
 
 use crate::policy::Cause;
@@ -103,225 +103,133 @@ pub(crate) const FENCES: [&str; 3] = ["worker", "incarnation", "epoch"];
 /// Every metric of a worker.
 pub const METRICS: &[MetricDoc] = &[
     DEAD_LETTERS_METRIC,
-    MetricDoc {
-        name: COMMIT_SECONDS,
-        kind: MetricKind::Histogram,
-        help: "Duration of a successful snapshot, not counting earlier tries that failed.",
-        labels: &[],
-    },
-    MetricDoc {
-        name: COMMIT_BY_SIZE_SECONDS,
-        kind: MetricKind::Histogram,
-        help: "Duration of each successful snapshot of known size. `size` is an upper bound on bytes written.",
-        labels: &[("size", &COMMIT_SIZES)],
-    },
-    MetricDoc {
-        name: RETRIES,
-        kind: MetricKind::Counter,
-        help: "Calls to the Docker Engine that failed and were retried.",
-        labels: &[("operation", &OPERATIONS)],
-    },
-    MetricDoc {
-        name: PHASE_SECONDS,
-        kind: MetricKind::Histogram,
-        help: "Time that a step spent in each phase on its worker.",
-        labels: &[("phase", &["prepare", "exec", "snapshot", "remove"])],
-    },
-    MetricDoc {
-        name: STEPS,
-        kind: MetricKind::Counter,
-        help: "Step attempts that finished on this worker, by outcome. Abandoned attempts are not counted.",
-        labels: &[("outcome", &OUTCOMES)],
-    },
-    MetricDoc { name: SLOTS, kind: MetricKind::Gauge, help: "How many steps the worker can run at once.", labels: &[] },
-    MetricDoc {
-        name: SLOTS_FREE,
-        kind: MetricKind::Gauge,
-        help: "How many more steps the worker can accept. 0 while it accepts none, for example while draining.",
-        labels: &[],
-    },
-    MetricDoc {
-        name: QUEUE_TO_START_SECONDS,
-        kind: MetricKind::Histogram,
-        help: "Time from dispatching a step until its command started. Includes clock skew with the coordinator.",
-        labels: &[],
-    },
-    MetricDoc {
-        name: FENCED,
-        kind: MetricKind::Counter,
-        help: "Control messages ignored as meant for another worker or worker process, or sent by a former leader.",
-        labels: &[("kind", &FENCES)],
-    },
-    MetricDoc {
-        name: OUTPUT_BYTES,
-        kind: MetricKind::Counter,
-        help: "Bytes of output read from commands.",
-        labels: &[("stream", &["stdout", "stderr"])],
-    },
-    MetricDoc {
-        name: IMAGE_DOWNLOADS,
-        kind: MetricKind::Counter,
-        help: "Images that this worker has pulled from a registry.",
-        labels: &[],
-    },
-    MetricDoc {
-        name: IMAGE_SECONDS,
-        kind: MetricKind::Histogram,
-        help: "Time to find an image on the host or to pull it.",
-        labels: &[],
-    },
-    MetricDoc {
-        name: IMAGE_PULLS,
-        kind: MetricKind::Counter,
-        help: "Requests for images that steps needed, by result. An image already on the host counts as `ok`.",
-        labels: &[("result", &["ok", "failed"])],
-    },
-    MetricDoc {
-        name: SPOOL_BYTES,
-        kind: MetricKind::Gauge,
-        help: "Bytes of command output that are buffered on the worker's disk for delivery to the coordinator.",
-        labels: &[],
-    },
-    MetricDoc {
-        name: CLAIMS,
-        kind: MetricKind::Counter,
-        help: "Jobs (requests to run a step) that the broker delivered to this worker, by result.",
-        labels: &[("result", &["accepted", "duplicate", "unreadable", "failed"])],
-    },
-    MetricDoc {
-        name: HEARTBEATS_DROPPED,
-        kind: MetricKind::Counter,
-        help: "Heartbeats that the worker could not deliver to the broker.",
-        labels: &[],
-    },
-    MetricDoc {
-        name: CONTAINERS_SWEPT,
-        kind: MetricKind::Counter,
-        help: "Leftover containers that the worker removed because no step attempt owned them.",
-        labels: &[],
-    },
-    MetricDoc {
-        name: PARKED,
-        kind: MetricKind::Gauge,
-        help: "Containers of finished steps that are kept so that a child step can continue in them.",
-        labels: &[],
-    },
-    MetricDoc {
-        name: PARENTS,
-        kind: MetricKind::Counter,
-        help: "Steps that needed their parent step's files, by where the worker found the files.",
-        labels: &[("found", &["parked", "spare", "snapshot", "lost"])],
-    },
-    MetricDoc {
-        name: COMMITS,
-        kind: MetricKind::Counter,
-        help: "Snapshots that the worker made, by cause.",
-        labels: &[("cause", Cause::WORDS)],
-    },
-    MetricDoc {
-        name: SNAPSHOTS,
-        kind: MetricKind::Counter,
-        help: "Snapshots by how they were made: as a layer of the worker's own (`exchange`), as an ordinary image \
+    histogram(COMMIT_SECONDS, "Duration of a successful snapshot, not counting earlier tries that failed.", &[]),
+    histogram(
+        COMMIT_BY_SIZE_SECONDS,
+        "Duration of each successful snapshot of known size. `size` is an upper bound on bytes written.",
+        &[("size", &COMMIT_SIZES)],
+    ),
+    counter(RETRIES, "Calls to the Docker Engine that failed and were retried.", &[("operation", &OPERATIONS)]),
+    histogram(
+        PHASE_SECONDS,
+        "Time that a step spent in each phase on its worker.",
+        &[("phase", &["prepare", "exec", "snapshot", "remove"])],
+    ),
+    counter(
+        STEPS,
+        "Step attempts that finished on this worker, by outcome. Abandoned attempts are not counted.",
+        &[("outcome", &OUTCOMES)],
+    ),
+    gauge(SLOTS, "How many steps the worker can run at once.", &[]),
+    gauge(
+        SLOTS_FREE,
+        "How many more steps the worker can accept. 0 while it accepts none, for example while draining.",
+        &[],
+    ),
+    histogram(
+        QUEUE_TO_START_SECONDS,
+        "Time from dispatching a step until its command started. Includes clock skew with the coordinator.",
+        &[],
+    ),
+    counter(
+        FENCED,
+        "Control messages ignored as meant for another worker or worker process, or sent by a former leader.",
+        &[("kind", &FENCES)],
+    ),
+    counter(OUTPUT_BYTES, "Bytes of output read from commands.", &[("stream", &["stdout", "stderr"])]),
+    counter(IMAGE_DOWNLOADS, "Images that this worker has pulled from a registry.", &[]),
+    histogram(IMAGE_SECONDS, "Time to find an image on the host or to pull it.", &[]),
+    counter(
+        IMAGE_PULLS,
+        "Requests for images that steps needed, by result. An image already on the host counts as `ok`.",
+        &[("result", &["ok", "failed"])],
+    ),
+    gauge(
+        SPOOL_BYTES,
+        "Bytes of command output that are buffered on the worker's disk for delivery to the coordinator.",
+        &[],
+    ),
+    counter(
+        CLAIMS,
+        "Jobs (requests to run a step) that the broker delivered to this worker, by result.",
+        &[("result", &["accepted", "duplicate", "unreadable", "failed"])],
+    ),
+    counter(HEARTBEATS_DROPPED, "Heartbeats that the worker could not deliver to the broker.", &[]),
+    counter(CONTAINERS_SWEPT, "Leftover containers that the worker removed because no step attempt owned them.", &[]),
+    gauge(PARKED, "Containers of finished steps that are kept so that a child step can continue in them.", &[]),
+    counter(
+        PARENTS,
+        "Steps that needed their parent step's files, by where the worker found the files.",
+        &[("found", &["parked", "spare", "snapshot", "lost"])],
+    ),
+    counter(COMMITS, "Snapshots that the worker made, by cause.", &[("cause", Cause::WORDS)]),
+    counter(
+        SNAPSHOTS,
+        "Snapshots by how they were made: as a layer of the worker's own (`exchange`), as an ordinary image \
                because one was needed, or by `docker commit` because own layers are turned off, do not work on the \
                host, or have just failed.",
-        labels: &[("way", <SnapshotWay as strum::VariantNames>::VARIANTS)],
-    },
-    MetricDoc {
-        name: COMMITS_AVOIDED,
-        kind: MetricKind::Counter,
-        help: "How often a child step continued in its parent's container without a snapshot in between.",
-        labels: &[],
-    },
-    MetricDoc {
-        name: ADOPTED,
-        kind: MetricKind::Counter,
-        help: "Step attempts and idle containers that the worker found after a restart, by how it handled them.",
-        labels: &[("what", &ADOPTIONS)],
-    },
-    MetricDoc {
-        name: CLEANUPS,
-        kind: MetricKind::Gauge,
-        help: "Containers that are being removed, or cleaned for the next step, after their step has finished.",
-        labels: &[],
-    },
-    MetricDoc {
-        name: BROKER_CONNECTED,
-        kind: MetricKind::Gauge,
-        help: "1 while the worker is connected to the broker.",
-        labels: &[],
-    },
-    MetricDoc {
-        name: ENGINE_REACHABLE,
-        kind: MetricKind::Gauge,
-        help: "1 while the Docker Engine is responding.",
-        labels: &[],
-    },
-    MetricDoc {
-        name: TRANSFERS,
-        kind: MetricKind::Counter,
-        help: "Snapshot uploads (`push`) and downloads (`fetch`), by result.",
-        labels: &[("direction", &["push", "fetch"]), ("result", &["ok", "failed"])],
-    },
-    MetricDoc {
-        name: TRANSFER_SECONDS,
-        kind: MetricKind::Histogram,
-        help: "Duration of a successful snapshot upload or download, including its retries.",
-        labels: &[("direction", &["push", "fetch"])],
-    },
-    MetricDoc {
-        name: TRANSFER_BYTES,
-        kind: MetricKind::Counter,
-        help: "Uncompressed bytes of the snapshot layers that were uploaded or downloaded.",
-        labels: &[("direction", &["push", "fetch"])],
-    },
-    MetricDoc {
-        name: TRANSFER_RETRIES,
-        kind: MetricKind::Counter,
-        help: "How often a snapshot upload or download was retried after an error.",
-        labels: &[],
-    },
-    MetricDoc {
-        name: EVICTIONS,
-        kind: MetricKind::Counter,
-        help: "Snapshots that were deleted because the usage of the Docker Engine's disk exceeded `--disk-high`.",
-        labels: &[],
-    },
-    MetricDoc {
-        name: DISK_BYTES,
-        kind: MetricKind::Gauge,
-        help: "Used and free bytes on the Docker Engine's disk. Both are 0 if the worker cannot measure the disk.",
-        labels: &[("state", &["used", "free"])],
-    },
-    MetricDoc {
-        name: DISK_INODES,
-        kind: MetricKind::Gauge,
-        help: "Used and free inodes on the Docker Engine's disk. Both are 0 if inodes are unlimited or unknown.",
-        labels: &[("state", &["used", "free"])],
-    },
-    MetricDoc {
-        name: DISK_FULL,
-        kind: MetricKind::Gauge,
-        help: "1 while the worker accepts no steps because the Docker Engine's disk is nearly full.",
-        labels: &[],
-    },
-    MetricDoc {
-        name: TOKEN_REFUSED,
-        kind: MetricKind::Gauge,
-        help: "1 while the worker accepts no steps because the coordinator rejects the worker's token.",
-        labels: &[],
-    },
-    MetricDoc {
-        name: SOURCES,
-        kind: MetricKind::Counter,
-        help: "Lookups in the worker's cache of source archives. `bypass` means that an archive could not be cached.",
-        labels: &[("result", &["hit", "miss", "bypass"])],
-    },
-    MetricDoc {
-        name: SOURCE_BYTES,
-        kind: MetricKind::Gauge,
-        help: "Bytes of source archives that are cached on the worker's disk.",
-        labels: &[],
-    },
+        &[("way", <SnapshotWay as strum::VariantNames>::VARIANTS)],
+    ),
+    counter(
+        COMMITS_AVOIDED,
+        "How often a child step continued in its parent's container without a snapshot in between.",
+        &[],
+    ),
+    counter(
+        ADOPTED,
+        "Step attempts and idle containers that the worker found after a restart, by how it handled them.",
+        &[("what", &ADOPTIONS)],
+    ),
+    gauge(
+        CLEANUPS,
+        "Containers that are being removed, or cleaned for the next step, after their step has finished.",
+        &[],
+    ),
+    gauge(BROKER_CONNECTED, "1 while the worker is connected to the broker.", &[]),
+    gauge(ENGINE_REACHABLE, "1 while the Docker Engine is responding.", &[]),
+    counter(
+        TRANSFERS,
+        "Snapshot uploads (`push`) and downloads (`fetch`), by result.",
+        &[("direction", &["push", "fetch"]), ("result", &["ok", "failed"])],
+    ),
+    histogram(
+        TRANSFER_SECONDS,
+        "Duration of a successful snapshot upload or download, including its retries.",
+        &[("direction", &["push", "fetch"])],
+    ),
+    counter(
+        TRANSFER_BYTES,
+        "Uncompressed bytes of the snapshot layers that were uploaded or downloaded.",
+        &[("direction", &["push", "fetch"])],
+    ),
+    counter(TRANSFER_RETRIES, "How often a snapshot upload or download was retried after an error.", &[]),
+    counter(
+        EVICTIONS,
+        "Snapshots that were deleted because the usage of the Docker Engine's disk exceeded `--disk-high`.",
+        &[],
+    ),
+    gauge(
+        DISK_BYTES,
+        "Used and free bytes on the Docker Engine's disk. Both are 0 if the worker cannot measure the disk.",
+        &[("state", &["used", "free"])],
+    ),
+    gauge(
+        DISK_INODES,
+        "Used and free inodes on the Docker Engine's disk. Both are 0 if inodes are unlimited or unknown.",
+        &[("state", &["used", "free"])],
+    ),
+    gauge(DISK_FULL, "1 while the worker accepts no steps because the Docker Engine's disk is nearly full.", &[]),
+    gauge(
+        TOKEN_REFUSED,
+        "1 while the worker accepts no steps because the coordinator rejects the worker's token.",
+        &[],
+    ),
+    counter(
+        SOURCES,
+        "Lookups in the worker's cache of source archives. `bypass` means that an archive could not be cached.",
+        &[("result", &["hit", "miss", "bypass"])],
+    ),
+    gauge(SOURCE_BYTES, "Bytes of source archives that are cached on the worker's disk.", &[]),
     call_limits::LIMIT_METRIC,
     call_limits::WAIT_METRIC,
     NAMESPACE_METRICS[0],
@@ -377,6 +285,7 @@ pub(crate) fn committed(took: Duration, bytes: Option<u64>) {
 
 #[cfg(test)]
 mod tests {
+    use longshore_protocol::metric::MetricKind;
     use metrics_exporter_prometheus::{Matcher, PrometheusBuilder};
 
     use super::*;

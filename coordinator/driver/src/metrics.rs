@@ -4,7 +4,7 @@ use longshore_core::journal::{End, Entry};
 use longshore_core::view::{AttemptView, StepPhase, Waited};
 use longshore_protocol::broker::DEAD_LETTERS_METRIC;
 use longshore_protocol::event::AttemptResult;
-use longshore_protocol::metric::{MetricDoc, MetricKind};
+use longshore_protocol::metric::{MetricDoc, counter, gauge, histogram};
 use longshore_protocol::{Outcome, PoolName};
 
 /// Every metric of the coordinator. `docs/reference/metrics.md` lists them.
@@ -173,20 +173,6 @@ pub const METRICS: &[MetricDoc] = &[
 ];
 
 const PHASES: [&str; 4] = ["waiting", "queued", "preparing", "running"];
-
-type Labels = &'static [(&'static str, &'static [&'static str])];
-
-const fn counter(name: &'static str, help: &'static str, labels: Labels) -> MetricDoc {
-    MetricDoc { name, kind: MetricKind::Counter, help, labels }
-}
-
-const fn gauge(name: &'static str, help: &'static str, labels: Labels) -> MetricDoc {
-    MetricDoc { name, kind: MetricKind::Gauge, help, labels }
-}
-
-const fn histogram(name: &'static str, help: &'static str, labels: Labels) -> MetricDoc {
-    MetricDoc { name, kind: MetricKind::Histogram, help, labels }
-}
 
 /// The label of a phase; `None` for a settled step, which is not open.
 pub(crate) fn phase_word(phase: StepPhase) -> Option<&'static str> {

@@ -1,7 +1,7 @@
 //! Dead letters: messages that could not be read (P1).
 
 use super::{Broker, Delivery, Outgoing, PublishError};
-use crate::metric::{MetricDoc, MetricKind};
+use crate::metric::{MetricDoc, counter};
 use crate::topology::Topology;
 use crate::wire::Unreadable;
 
@@ -14,12 +14,11 @@ pub const QUEUE_HEADER: &str = "x-longshore-queue";
 
 /// Describes the metric that [`dead_letter`] records. Every process that consumes messages lists it in its table of
 /// metrics.
-pub const DEAD_LETTERS_METRIC: MetricDoc = MetricDoc {
-    name: "longshore_dead_letters_total",
-    kind: MetricKind::Counter,
-    help: "Unreadable messages moved to the dead-letter queue, by the type of queue they came from",
-    labels: &[("queue", &Topology::PURPOSES)],
-};
+pub const DEAD_LETTERS_METRIC: MetricDoc = counter(
+    "longshore_dead_letters_total",
+    "Unreadable messages moved to the dead-letter queue, by the type of queue they came from",
+    &[("queue", &Topology::PURPOSES)],
+);
 
 /// The maximum length of the reason in a dead letter's header. The reason may quote an arbitrarily long part of the
 /// message, such as an unknown `type`. If the headers exceeded one AMQP frame (128 KiB with RabbitMQ), the broker would

@@ -1,7 +1,7 @@
 //! Limits how many calls of each kind the worker makes to the Docker Engine at once, regardless of how many steps are
 //! running. Too many concurrent calls only slow each other down (`docs/internals/decisions/engine.md`).
 
-use longshore_protocol::metric::{MetricDoc, MetricKind};
+use longshore_protocol::metric::{MetricDoc, gauge, histogram};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
@@ -65,20 +65,12 @@ const LIMIT: &str = "longshore_worker_gate_limit";
 const WAIT_SECONDS: &str = "longshore_worker_gate_wait_seconds";
 
 /// The metric for the concurrency limit of each kind of call.
-pub const LIMIT_METRIC: MetricDoc = MetricDoc {
-    name: LIMIT,
-    kind: MetricKind::Gauge,
-    help: "Current limit on concurrent Docker Engine calls of each kind; 0 before the first call.",
-    labels: &[KINDS],
-};
+pub const LIMIT_METRIC: MetricDoc =
+    gauge(LIMIT, "Current limit on concurrent Docker Engine calls of each kind; 0 before the first call.", &[KINDS]);
 
 /// The metric for the waiting time of each kind of call.
-pub const WAIT_METRIC: MetricDoc = MetricDoc {
-    name: WAIT_SECONDS,
-    kind: MetricKind::Histogram,
-    help: "Time that Docker Engine calls spent queued because of the concurrency limit.",
-    labels: &[KINDS],
-};
+pub const WAIT_METRIC: MetricDoc =
+    histogram(WAIT_SECONDS, "Time that Docker Engine calls spent queued because of the concurrency limit.", &[KINDS]);
 
 /// The histogram buckets for the waiting time, in seconds. The largest buckets are for pulls that queue behind other
 /// pulls.

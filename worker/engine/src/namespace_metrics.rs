@@ -1,6 +1,6 @@
 //! The metrics of pooled network namespaces.
 
-use longshore_protocol::metric::{MetricDoc, MetricKind};
+use longshore_protocol::metric::{MetricDoc, counter, gauge};
 
 /// The gauge of pooled network namespaces. See [`NAMESPACE_METRICS`].
 pub const POOLED: &str = "longshore_worker_namespaces";
@@ -15,29 +15,21 @@ pub const DISCARDED: &str = "longshore_worker_namespaces_discarded_total";
 
 /// The descriptions of these metrics, which the worker adds to its table of metrics.
 pub const NAMESPACE_METRICS: [MetricDoc; 5] = [
-    MetricDoc {
-        name: POOLED,
-        kind: MetricKind::Gauge,
-        help: "Network namespaces in the pool, by whether they are free or in use.",
-        labels: &[("state", &["free", "used"])],
-    },
-    MetricDoc {
-        name: ASKED,
-        kind: MetricKind::Counter,
-        help: "Requests for a pooled network namespace, by whether one was available.",
-        labels: &[("result", &["kept", "none"])],
-    },
-    MetricDoc { name: MADE, kind: MetricKind::Counter, help: "Network namespaces created for the pool.", labels: &[] },
-    MetricDoc {
-        name: REUSED,
-        kind: MetricKind::Counter,
-        help: "Network namespaces returned to the pool for reuse after a container left them clean.",
-        labels: &[],
-    },
-    MetricDoc {
-        name: DISCARDED,
-        kind: MetricKind::Counter,
-        help: "Network namespaces discarded from the pool, by reason.",
-        labels: &[("because", &["sockets", "disorder", "tenant", "dead", "unknown", "surplus", "outdated"])],
-    },
+    gauge(
+        POOLED,
+        "Network namespaces in the pool, by whether they are free or in use.",
+        &[("state", &["free", "used"])],
+    ),
+    counter(
+        ASKED,
+        "Requests for a pooled network namespace, by whether one was available.",
+        &[("result", &["kept", "none"])],
+    ),
+    counter(MADE, "Network namespaces created for the pool.", &[]),
+    counter(REUSED, "Network namespaces returned to the pool for reuse after a container left them clean.", &[]),
+    counter(
+        DISCARDED,
+        "Network namespaces discarded from the pool, by reason.",
+        &[("because", &["sockets", "disorder", "tenant", "dead", "unknown", "surplus", "outdated"])],
+    ),
 ];
