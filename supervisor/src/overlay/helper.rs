@@ -44,6 +44,8 @@ pub fn serve(socket: &Path) {
         // ignored here, because they close the connection, which the worker notices.
         let _ = std::thread::Builder::new().spawn(move || serve(Connection(BufReader::new(stream))));
     }
+    // Keep the lock until the process has ended.
+    std::mem::forget(root::SWITCHING.write());
 }
 
 /// Dedicates the helper's idle connection to one container's roots. An error means that the helper has exited.

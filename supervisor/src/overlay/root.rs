@@ -17,6 +17,7 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{MetadataExt as _, fchown, symlink};
 use std::path::{Path, PathBuf};
+use std::sync::RwLock;
 
 use rustix::fs::{CWD, fstat, fstatvfs};
 use rustix::io::Errno;
@@ -35,6 +36,9 @@ use crate::{files, mounts};
 
 /// With either of these, an upper directory would refer to files outside itself, and could not move to another host.
 const OPTIONS: &str = "index=off,metacopy=off";
+
+/// Held during each switch. A mounter that ended in the middle of one would leave the supervisor without its socket.
+pub(super) static SWITCHING: RwLock<()> = RwLock::new(());
 
 /// A new container, in which no command has run.
 #[derive(Debug, Serialize, Deserialize)]
@@ -132,7 +136,8 @@ pub(super) fn serve(mut worker: Connection) -> io::Result<()> {
         let _ = container.holder.delete("old");
         // A container whose layers have changed for its last step will probably need others for its next one too.
         let had_switched = std::mem::replace(&mut has_switched, matches!(request, Request::Switch(_)));
-        if order.is_reused && (has_switched || !had_switched && matches!(request, Request::Reset)) {
+        let keeps_layers = matches!(request, Request::Reset) && !had_switched;
+        if order.is_reused && (has_switched || keeps_layers) {
             container.next = container.mount_next().ok();
         }
         let _ = released.iter().try_for_each(|stack| container.holder.store.collect(stack.as_ref()));
@@ -232,6 +237,7 @@ impl Container {
 
     fn reset(&mut self) -> io::Result<MountPoints> {
         let (root, points) = self.next.take().map_or_else(|| self.mount_next(), Ok)?;
+        let _switching = SWITCHING.read();
         within(&self.namespace, &self.own_namespace, || match &self.served {
             Some((served, path)) => gofer::attach(root, served, path),
             None => self.pivot_to(root, &points),
