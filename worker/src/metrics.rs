@@ -167,7 +167,7 @@ pub const METRICS: &[MetricDoc] = &[
         SNAPSHOTS,
         "Snapshots by how they were made: as a layer of the worker's own (`exchange`), as an ordinary image \
                because one was needed, or by `docker commit` because own layers are turned off, do not work on the \
-               host, or have just failed.",
+               host, or have failed for this container.",
         &[("way", <SnapshotWay as strum::VariantNames>::VARIANTS)],
     ),
     counter(

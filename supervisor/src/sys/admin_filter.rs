@@ -5,7 +5,7 @@ use std::io;
 
 use libc::{CLONE_NEWUSER, ENOSYS, EPERM, SECCOMP_RET_ALLOW, SECCOMP_RET_ERRNO, c_long};
 
-use super::bpf::{self, LOAD_CALL, answer, argument, has_bit, is_call};
+use super::bpf::{self, ARCHITECTURE, LOAD_ARCHITECTURE, LOAD_CALL, answer, argument, equals, has_bit, is_call};
 
 /// The calls that Docker's profile allows only in a container that was created with `CAP_SYS_ADMIN`.
 const OF_ADMIN: &[c_long] = &[
@@ -30,12 +30,13 @@ const OF_ADMIN: &[c_long] = &[
 ];
 
 /// Refuses new user namespaces from now on. If the runtime applies Docker's profile, this also refuses what
-/// `CAP_SYS_ADMIN` adds to it. gVisor runs only native programs, so the filter does not check the architecture.
+/// `CAP_SYS_ADMIN` adds to it.
 pub(crate) fn refuse_admin_calls() -> io::Result<()> {
     // SAFETY: the arguments are plain integers.
     let has_profile = unsafe { libc::prctl(libc::PR_GET_SECCOMP, 0, 0, 0, 0) } > 0;
     let refuse = |error: i32| answer(SECCOMP_RET_ERRNO | error.cast_unsigned());
-    let mut instructions = vec![LOAD_CALL];
+    // gVisor runs only native programs, and other runtimes apply Docker's profile to the rest.
+    let mut instructions = vec![LOAD_ARCHITECTURE, equals(ARCHITECTURE, 1, 0), answer(SECCOMP_RET_ALLOW), LOAD_CALL];
     for call in OF_ADMIN.iter().filter(|_| has_profile) {
         instructions.extend([is_call(*call, 0, 1), refuse(EPERM)]);
     }

@@ -80,7 +80,7 @@ enum HelperState {
     /// The helper's last start was cancelled, and may have left its container.
     Interrupted,
     /// The helper's last start failed at this time.
-    Failed(Instant),
+    Failed(Instant, EngineError),
     /// The worker has stopped.
     Ended,
 }
@@ -94,7 +94,7 @@ struct Running {
 impl Helper {
     /// Whether [`claim`](Self::claim) would fail at once, because the helper's last start has.
     pub(super) fn has_failed(&self) -> bool {
-        self.state.try_lock().is_ok_and(|state| matches!(*state, HelperState::Failed(at) if at.elapsed() <= RETRY))
+        self.state.try_lock().is_ok_and(|state| matches!(*state, HelperState::Failed(at, _) if at.elapsed() <= RETRY))
     }
 
     /// Whether the last claim has succeeded. The helper may have ended since.
@@ -110,7 +110,7 @@ impl Helper {
     pub(super) async fn expect_to_work(&self) {
         self.has_worked.store(true, Ordering::Relaxed);
         let mut state = self.state.lock().await;
-        if matches!(*state, HelperState::Failed(_)) {
+        if matches!(*state, HelperState::Failed(..)) {
             *state = HelperState::Interrupted;
         }
     }
@@ -137,8 +137,9 @@ impl Helper {
                 Err(error) => tracing::debug!(%error, "the helper has ended"),
             },
             HelperState::Unstarted | HelperState::Interrupted => {}
-            HelperState::Failed(at) if at.elapsed() > RETRY => {}
-            HelperState::Failed(_) | HelperState::Ended => return Err(broken(name, "it is not running")),
+            HelperState::Failed(at, _) if at.elapsed() > RETRY => {}
+            HelperState::Failed(_, error) => return Err(error.clone()),
+            HelperState::Ended => return Err(broken(name, "it is not running")),
         }
         *state = HelperState::Interrupted;
         self.is_running.store(false, Ordering::Relaxed);
@@ -157,7 +158,7 @@ impl Helper {
             Err(error @ (EngineError::Unreachable { .. } | EngineError::DiskFull { .. })) => Err(error),
             Err(error) => {
                 if !self.has_worked() {
-                    *state = HelperState::Failed(Instant::now());
+                    *state = HelperState::Failed(Instant::now(), error.clone());
                 }
                 tracing::info!(container = name, %error, "a helper container does not start; see `longshore doctor`");
                 Err(error)

@@ -143,7 +143,7 @@ async fn on_docker_a_step_leaves_every_trace_and_the_next_finds_none() {
         until [ -S /dev/log ] && netstat -ltn | grep -q 8080 && [ $(wc -l < /proc/sysvipc/sem) = 2 ]; do :; done";
     const LOOK: &str = r"
         grep -lx 'sleep\|nc\|syslogd' /proc/[0-9]*/comm || true; cat /proc/sysvipc/*; netstat -ltn; env | sort
-        ls -A /dev /dev/shm /dev/mqueue; ls /run/secrets 2>&1 || true; cat /etc/hosts /etc/resolv.conf
+        ls -A /dev /dev/shm /dev/mqueue; cat /run/secrets/key 2> /dev/null || true; cat /etc/hosts /etc/resolv.conf
         grep -E '^(Cap|Seccomp|NoNewPrivs)' /proc/self/status; cat /proc/self/cgroup
         cut -d' ' -f5,6 /proc/self/mountinfo | sort";
     let bench = supervised().await;
