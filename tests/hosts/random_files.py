@@ -76,8 +76,8 @@ def change_one(rng):
 
 
 def rename_parents_directory(rng):
-    """Says whether that worked, because plain Docker refuses it."""
-    if directories := [it for it in tree() if has_type(it, stat.S_ISDIR)]:
+    """Says whether that worked, because plain Docker refuses it. A long path could not go to another directory."""
+    if directories := [it for it in tree() if has_type(it, stat.S_ISDIR) and os.path.dirname(it) == ROOT]:
         with suppress(OSError):
             os.rename(rng.choice(directories), ROOT + b"/renamed%d" % rng.getrandbits(32))
             print("renamed")
@@ -111,4 +111,5 @@ if __name__ == "__main__":
         rename_parents_directory(generator)
         for _ in range(200):
             change_one(generator)
+        os.mkdir(ROOT + b"/to rename%d" % generator.getrandbits(32))
     look()

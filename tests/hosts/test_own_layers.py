@@ -27,12 +27,13 @@ POINTS = {
     "half unpacked": rb"GET ",  # a call to the coordinator
 }
 
-# The mounter is about to make this system call, for the first or the second time.
+# The mounter has made this system call, for the first or the second time.
 CALLS = {
-    "before the first root": ("pivot_root", 1),
+    "half switched": ("move_mount", 2),
     "half resolved": ("pwrite64", 2),
-    "frozen, and not left": ("pivot_root", 2),
-    "left, and not synced": ("syncfs", 1),
+    "half frozen": ("linkat", 1),
+    "left, and not synced": ("pivot_root", 2),
+    "synced, and not kept": ("syncfs", 1),
     "named, and the name not synced": ("fsync", 1),
 }
 
@@ -90,7 +91,6 @@ def cause(fault, host):
         host.worker.wait()
     elif fault == "engine":
         host.services("kill", "docker-3")
-        host.services("start", "docker-3")
     elif fault == "power":
         as_root("sync", host.disk.path / "worker/records.log")
         host.cut_power()
@@ -126,6 +126,8 @@ def test_a_fault_at_each_point(user, store, fault, layer):
             if proxy is blobs:
                 until("a file is half written", lambda: any(0 < it < NUMBERS_BYTES for it in host.sizes("numbers")))
             cause(fault, host)
+            if fault == "engine":
+                host.services("start", "docker-3")
             proxy.release()
             if fault in ("worker", "power"):
                 start()
@@ -146,14 +148,14 @@ def test_a_fault_at_each_point_in_the_mounter(user, store, fault):
         for point, call in CALLS.items():
             print(point)
             parent, child = pipeline("mv /home /renamed" if point == "half resolved" else "")
-            with held_at(host, *call) as wait:
-                user.ok("submit", user.file(parent, child))
-                wait()
+            with held_at(host, *call, partial(user.ok, "submit", user.file(parent, child))):
                 logged = host.worker.log.stat().st_size
                 cause(fault, host)
             if fault == "disk":
-                until("the worker has met the full disk, or is done", lambda: has_reacted(host.worker.log, logged))  # noqa: B023
+                until("the worker has met the full disk, or is done", partial(has_reacted, host.worker.log, logged))
                 host.disk.free()
+            elif fault == "engine":
+                host.services("start", "docker-3")
             elif fault in ("worker", "power"):
                 start()
             user.ok("watch", "last")
@@ -174,7 +176,7 @@ def test_a_user_who_is_not_root_deletes_all_layers_with_gc(user):
         longshore = partial(as_root, *NOT_ROOT, "env", "-iC", home, *variables, shutil.copy(BINARY, host.disk.folder))
         longshore("run", "p.json")
         assert host.sizes("numbers") == [NUMBERS_BYTES]
-        longshore("gc", "--keep", "0", "--keep-bytes", "0")
+        longshore("gc", "--keep", "0s", "--keep-bytes", "0")
         assert host.stored("layers") == host.stored("holders") == host.images("longshore-base") == []
 
 

@@ -50,10 +50,12 @@ def test_a_snapshot_that_the_release_has_left_on_a_host_is_a_hit_and_can_be_copi
         host.worker.wait()
 
         host.start_worker()
-        base = host.docker("inspect", "--format", "{{.Id}}", BUSYBOX).strip()
+        # The snapshot keeps the layers of its base, so it outlives the image.
+        base = host.disk.folder / "base.tar"
+        host.docker("save", "--output", base, BUSYBOX)
         host.docker("rmi", BUSYBOX)
         host.docker("image", "prune", "--force")
-        host.docker("tag", base, BUSYBOX)
+        host.docker("load", "--input", base)
         middle = child | {"name": "middle", "cache": True, "run": f"{CHECK}; touch /middle"}
         ended = user.run(parent, middle, {"from": "middle", "run": f"{CHECK}; cat /middle", "snapshot": "always"})
         assert (ended.outcome(), ended.steps["parent"]["cached"]) == ("passed", True)
