@@ -176,7 +176,7 @@ def test_a_user_who_is_not_root_deletes_all_layers_with_gc(user):
         longshore = partial(as_root, *NOT_ROOT, "env", "-iC", home, *variables, shutil.copy(BINARY, host.disk.folder))
         longshore("run", "p.json")
         assert host.sizes("numbers") == [NUMBERS_BYTES]
-        longshore("gc", "--keep", "0s", "--keep-bytes", "0")
+        longshore("gc", "--keep", "0s", "--keep-bytes", "1KiB")
         assert host.stored("layers") == host.stored("holders") == host.images("longshore-base") == []
 
 
