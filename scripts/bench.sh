@@ -65,7 +65,11 @@ inside() {
     start_containerd_engines
     "$root/scripts/services.sh" up "$services" --only rabbitmq,docker-1,docker-2 --while "$LONGSHORE_BENCH_CALLER" 8>&-
     load_env "$services/env"
-    DOCKER_HOST=$LONGSHORE_TEST_DOCKER_1 "$root/scripts/base-image.sh" test
+    # Every Engine needs this image, because the benchmarks delete a worker's layers from a container.
+    local engine
+    for engine in LONGSHORE_{TEST_DOCKER,BENCH_CONTAINERD}_{1,2}; do
+        DOCKER_HOST=${!engine} "$root/scripts/base-image.sh" test
+    done
 
     # The fleets' state and spools must be on a disk, and /tmp may be in memory.
     mkdir -p "$bench/tmp"
