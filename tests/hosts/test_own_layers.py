@@ -75,6 +75,7 @@ def check_host(user, host):
     in_store("for it in layers names bases holders; do [ $(stat -c %a.%u $it) = 700.0 ]; done", host.docker)
     for pid in ("self", (host.run_dir / "docker-3.pid").read_text().strip()):
         assert "upperdir=next" not in Path(f"/proc/{pid}/mountinfo").read_text()
+    assert "longshore-layers" not in Path("/proc/self/mountinfo").read_text()
     # A transfer that has failed is repeated with ordinary layers.
     for image in host.images("longshore/cache"):
         run_with_docker(host, image, CHECK)
