@@ -11,6 +11,7 @@ use longshore_supervisor::wire::{Clean, Contents};
 
 use crate::clock;
 use crate::mounts;
+use crate::sandbox::tree;
 use crate::sys::{self, Reaped, Signals};
 
 /// How long to wait for killed processes to exit. A process takes longer only if it is stuck in an uninterruptible
@@ -82,8 +83,8 @@ impl Baseline {
         signals: &Signals,
     ) -> Result<(), String> {
         // Kill all processes again, because `docker exec` can start a process at any time. If any process existed, the
-        // container no longer counts as clean.
-        if sys::signal_all(libc::SIGKILL) {
+        // container no longer counts as clean. Look first, because that signal visits every process of the host.
+        if tree::pids().next().is_some() {
             self.is_restored = false;
             kill_all(signals)?;
         }

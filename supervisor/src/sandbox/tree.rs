@@ -38,7 +38,7 @@ pub(super) struct Stat {
 }
 
 /// The ids of all processes but the supervisor.
-pub(super) fn pids() -> impl Iterator<Item = u32> {
+pub(crate) fn pids() -> impl Iterator<Item = u32> {
     let pids = fs::read_dir("/proc").into_iter().flatten().filter_map(|it| it.ok()?.file_name().to_str()?.parse().ok());
     pids.filter(|pid| *pid != 1)
 }

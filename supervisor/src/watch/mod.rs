@@ -11,6 +11,7 @@ use longshore_supervisor::wire::{Hit, StartCommand};
 use self::disk::Disk;
 pub(crate) use self::written::bytes_written_since;
 use crate::cgroup::{Counts, Groups};
+use crate::sandbox::tree;
 
 /// The time between two checks, unless a disk is about to be full. Each costs a `statfs`.
 const LOOK_MS: u64 = 100;
@@ -48,7 +49,7 @@ impl Watch {
         if now_ms >= self.look_at_ms {
             self.disk.look(now_ms, &mut self.hit);
             self.look_at_ms = now_ms + self.disk.ms_until_full().min(LOOK_MS);
-            self.hit.pids |= self.processes_max.is_some_and(|max| processes() > max as usize);
+            self.hit.pids |= self.processes_max.is_some_and(|max| tree::pids().count() > max as usize);
         }
         self.disk.measure_some(&mut self.hit);
         self.hit.killed = self.hit.pids || self.hit.disk || self.hit.host_disk;
@@ -70,9 +71,4 @@ impl Watch {
             ..self.hit
         }
     }
-}
-
-/// Counts the processes, excluding the supervisor.
-fn processes() -> usize {
-    written::process_dirs().count().saturating_sub(1)
 }

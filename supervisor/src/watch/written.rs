@@ -11,6 +11,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, openat, statat};
 use rustix::io::Errno;
 
+use crate::sandbox::tree;
 use crate::sys;
 
 /// How many files one call of `advance` examines, which takes about 2 ms.
@@ -135,7 +136,7 @@ fn enter(parent: impl std::os::fd::AsFd, name: &CString) -> Result<Option<Dir>, 
 fn deleted_but_open() -> u64 {
     let mut seen = BTreeSet::new();
     let mut bytes = 0;
-    for process in process_dirs() {
+    for process in tree::pids().map(|pid| PathBuf::from(format!("/proc/{pid}"))) {
         let Ok(owner) = fs::metadata(&process) else { continue };
         // Act as the process's owner. The container's root lacks `CAP_SYS_PTRACE`, so it cannot read the descriptors of
         // other users.
@@ -154,11 +155,4 @@ fn deleted_but_open() -> u64 {
         });
     }
     bytes
-}
-
-pub(super) fn process_dirs() -> impl Iterator<Item = PathBuf> {
-    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    entries
-        .filter(|entry| entry.file_name().as_encoded_bytes().iter().all(u8::is_ascii_digit))
-        .map(|entry| entry.path())
 }
