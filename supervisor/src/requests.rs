@@ -147,6 +147,7 @@ impl Supervisor {
             let started = Started { id: start.id.clone(), pid: command.pid() };
             return self.link.send(&FromSupervisor::Started(started));
         }
+        self.needs_filter = self.needs_filter && crate::sys::refuse_admin_calls().is_err();
         if let Some(reason) = self.reason_against(start) {
             // Send the refusal without storing it. After a reconnect, the hello message must still report the existing
             // command, not this failed start.
@@ -176,7 +177,7 @@ impl Supervisor {
     }
 
     /// Why no command can start now.
-    fn reason_against(&mut self, start: &StartCommand) -> Option<&'static str> {
+    fn reason_against(&self, start: &StartCommand) -> Option<&'static str> {
         if self.is_busy() {
             Some("another command runs here")
         } else if !self.clean {
@@ -188,7 +189,6 @@ impl Supervisor {
             // P18: check the lease here too, because the worker might have been suspended after its own check.
             Some("its lease has ended")
         } else {
-            self.needs_filter = self.needs_filter && crate::sys::refuse_admin_calls().is_err();
             self.needs_filter.then_some("its runtime takes no seccomp filter")
         }
     }
@@ -199,6 +199,10 @@ impl Supervisor {
         }
 
         self.baseline.restore(clean, contents, &self.signals)?;
+        // A later command could read these counts in its cgroup, which cannot be reset, and take them for its own.
+        if self.command.iter().flat_map(|command| &command.exit).any(|exit| exit.hit.memory || exit.hit.pids) {
+            return Err("its cgroup has counted a lack of memory or of processes".to_owned());
+        }
         self.command = None;
         self.refused = None;
         self.clean = true;

@@ -1,4 +1,4 @@
-# The kernel kills a process, and systemd leaves its container alone. The kill is not charged to the next step there.
+# The kernel kills a process, and systemd leaves its container alone. The next step gets another cgroup.
 name: memory-kill
 defaults: {resources: {memory: 32MiB}, keep_going: true}
 steps:

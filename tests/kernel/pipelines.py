@@ -76,7 +76,7 @@ class Pipelines:
         run = way.run("memory-kill", code=1)
         assert [run.outcome(step) for step in ("killed", "survives", "fails")] == ["oom_killed", "passed", "failed"]
         assert run.value("survives", "status") == "137"
-        assert run.containers("survives", "fails") == 1
+        assert run.containers("survives", "fails") == 2
 
     def test_new_and_reused_containers_have_the_same_limits(self, way):
         run = way.run("limits")

@@ -309,22 +309,22 @@ impl Drop for Memory {
 }
 
 #[test]
-fn an_oom_kill_is_reported_for_its_own_command_only() {
+fn an_oom_kill_is_reported_for_its_own_command_which_is_the_last() {
     let memory = Memory::limited(48 << 20);
-    let mut sandbox = Sandbox::start_with(&[format!("cgroup={}", memory.0.display())]);
-    let (mut worker, _) = sandbox.accept();
     // `tail` buffers its last line in memory, and this input has no newline.
     let hog = "head -c 500000000 /dev/zero | tail -n 1 >/dev/null";
-    let own = worker.run(&sh("1", &format!("exec sh -c '{hog}'")));
-    assert!(own.exit.oom_killed && own.exit.status != Status::Code(0), "{own:?}");
-    assert_eq!(worker.clean(), None);
-    // An OOM kill does not count as a failure if the command itself survives it.
-    let survived = worker.run(&sh("2", &format!("{hog}; exit 0")));
-    assert!(!survived.exit.oom_killed, "{survived:?}");
-    assert_eq!(worker.clean(), None);
-    // The earlier OOM kill does not count against the next command either.
-    let next = worker.run(&sh("3", "exit 1"));
-    assert!(!next.exit.oom_killed, "{next:?}");
-    worker.send(&ToSupervisor::End);
-    sandbox.exit_status();
+    // An OOM kill does not count against a command that survives it, nor against a later one in that cgroup.
+    for (script, is_killed, is_last) in [
+        (format!("exec sh -c '{hog}'"), true, true),
+        (format!("{hog}; exit 0"), false, true),
+        ("exit 1".into(), false, false),
+    ] {
+        let mut sandbox = Sandbox::start_with(&[format!("cgroup={}", memory.0.display())]);
+        let (mut worker, _) = sandbox.accept();
+        let ran = worker.run(&sh("1", &script));
+        assert_eq!(ran.exit.oom_killed, is_killed, "{ran:?}");
+        assert_eq!(worker.clean().is_some(), is_last, "{script}");
+        worker.send(&ToSupervisor::End);
+        sandbox.exit_status();
+    }
 }

@@ -143,7 +143,7 @@ async fn on_docker_a_step_leaves_every_trace_and_the_next_finds_none() {
         until [ -S /dev/log ] && netstat -ltn | grep -q 8080 && [ $(wc -l < /proc/sysvipc/sem) = 2 ]; do :; done";
     const LOOK: &str = r"
         grep -lx 'sleep\|nc\|syslogd' /proc/[0-9]*/comm || true; cat /proc/sysvipc/*; netstat -ltn; env | sort
-        ls -A /dev /dev/shm /dev/mqueue; cat /run/secrets/key 2> /dev/null || true; cat /etc/hosts /etc/resolv.conf
+        ls -A /dev /dev/shm /dev/mqueue; ls -A /run/secrets 2> /dev/null || true; cat /etc/hosts /etc/resolv.conf
         grep -E '^(Cap|Seccomp|NoNewPrivs)' /proc/self/status; cat /proc/self/cgroup
         cut -d' ' -f5,6 /proc/self/mountinfo | sort";
     let bench = supervised().await;
@@ -169,6 +169,23 @@ async fn on_docker_a_step_leaves_every_trace_and_the_next_finds_none() {
         let [first, second] = [left, found].map(|ran| ran.exit.unwrap().usage.unwrap());
         assert!(first.max_rss_bytes > 100_000_000, "{first:?}");
         assert!(second.peak_memory_bytes.unwrap_or(0).max(second.max_rss_bytes) < 50_000_000, "{second:?}");
+        // The directory that was made for the secret is one of the step's files, so only its snapshot has it.
+        assert_eq!(bench.engine.reset(&container).await.unwrap(), Reset::Ready);
+        assert_eq!(bench.run_in(&container, "test -d /run/secrets").await.code() == 0, is_sealed);
+    }
+    bench.clean().await;
+}
+
+#[tokio::test]
+async fn on_docker_no_step_finds_the_oom_kills_or_failed_forks_of_another_in_its_cgroup() {
+    let bench = supervised().await;
+    for script in ["tail /dev/zero || true", "(for _ in $(seq 99); do sleep 1000 & done) || true"] {
+        let mut spec = bench.spec("true");
+        (spec.resources.memory_bytes, spec.resources.pids) = (Some(32 << 20), Some(32));
+        let container = bench.resettable(spec).await;
+        assert_eq!(bench.run_in(&container, script).await.code(), 0);
+        let reset = bench.engine.reset(&container).await.unwrap();
+        assert!(matches!(&reset, Reset::Unfit { because, .. } if because.contains("cgroup")), "{script}: {reset:?}");
     }
     bench.clean().await;
 }
