@@ -40,7 +40,7 @@ use std::time::Duration;
 
 use longshore_engine::SnapshotForm;
 use longshore_protocol::Outcome;
-use longshore_protocol::job::{Handover, Job};
+use longshore_protocol::job::{Base, Handover, Job};
 
 use crate::chain::Chain;
 use crate::config::Config;
@@ -201,10 +201,12 @@ pub(crate) fn limit(kind: Kind, config: &Config, needs_disk: bool, is_stopping: 
     Limit { count, time }
 }
 
-/// Whether a step runs on a root of the worker's own, where its host has those. A step whose files must become an
-/// ordinary image does not, because a commit is quicker than loading that image, which may need all of its base again.
+/// Whether a step runs on a root of the worker's own, where its host has those. A first step whose files must become
+/// an ordinary image does not, because a commit is quicker than loading that image. A child does, because it must
+/// behave alike in whichever form its parent's files arrive.
 pub(crate) fn wants_root(job: &Job) -> bool {
-    job.may_exchange || !may_be_committed(job)
+    let may_start_on_stack = matches!(job.base, Base::Parent { .. }) && base_form(job) == SnapshotForm::Fastest;
+    job.may_exchange || !may_be_committed(job) || may_start_on_stack
 }
 
 /// Whether a step that has got its root can rename the directories of a snapshot, as it can rename its own.

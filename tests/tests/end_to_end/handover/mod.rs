@@ -130,7 +130,7 @@ same /w/one /w/other: one file
 append /w/one more: done
 same /w/one /w/other: two files
 cat /w/other: one of two names
-rename-dir /w/dir /w/renamed: EXDEV
+rename-dir /w/dir /w/renamed: done
 ";
     assert_eq!(seen, expected);
     restored.remove_snapshots().await;
