@@ -155,7 +155,9 @@ class Host:
         script += f' && mount --bind {boot_id} /proc/sys/kernel/random/boot_id && exec "$@" --direct'
         return ["unshare", "--mount", "--uts", "sh", "-c", script, "sh"]
 
-    def start_worker(self, *flags, prefix=(), engine=None, slots=1, remote=False, name="remote", has_engine=True):
+    def start_worker(
+        self, *flags, prefix=(), engine=None, slots=1, remote=False, name="remote", has_engine=True, state=None
+    ):
         """`prefix` is a command that root runs, and that executes its arguments.
 
         A `remote` worker has a host `name`, a boot id and a disk of its own, and survives the Engine's power cuts.
@@ -169,7 +171,7 @@ class Host:
             self.user.binary.write_text(f'#!/bin/sh\ncd /; exec {shlex.join(command)} "$@"\n')
             self.user.binary.chmod(0o755)
         flags = ["--docker", engine or self.engine, "--slots", str(slots), *flags]
-        state = (self.disk.folder if remote else self.disk.path) / "worker"
+        state = state or (self.disk.folder if remote else self.disk.path) / "worker"
         self.worker = self.user.worker(ADMIN, *flags, state=state)
         self.user.binary = BINARY
 

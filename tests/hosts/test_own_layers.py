@@ -256,3 +256,52 @@ def test_snapshots_go_with_their_image_and_a_tag_goes_with_the_store(user):
         host.docker("volume", "rm", "longshore-layers")
         host.start_worker()
         until("the image has lost its tag", lambda: host.images("longshore-base") == [])
+
+
+@pytest.mark.sampled("store")
+@pytest.mark.parametrize("store", STORES)
+def test_an_image_without_a_name_outlasts_a_prune_and_the_layers_on_it(user, store):
+    with own_host(user, store) as host:
+        host.start_worker()
+        container = host.docker("create", BUSYBOX, "true").strip()
+        image = host.docker("commit", container).strip()
+        steps = pipeline(image=image)
+        assert user.run(*steps).outcome() == "passed"
+        host.wait_for_removals()
+        host.docker("system", "prune", "--force")
+        assert user.run(*steps).outcome() == "passed"
+        assert host.sizes("numbers") == [NUMBERS_BYTES]
+
+        host.worker.terminate()
+        host.worker.wait()
+        host.docker("volume", "rm", "longshore-layers")
+        host.start_worker()
+        until("the image has lost its tag", lambda: host.images("longshore-base") == [])
+        assert host.docker("inspect", "--format", "{{.RepoTags}}", image).strip() == "[]"
+
+
+def test_a_worker_that_is_not_root_starts_on_a_full_disk_and_lists_its_layers_when_there_is_room(user):
+    with own_host(user) as host:
+        home = host.disk.folder / "home"
+        home.mkdir()
+        home.chmod(0o777)
+        start = partial(host.start_worker, prefix=NOT_ROOT, state=home / "worker")
+        start()
+        steps = pipeline()
+        assert user.run(*steps).outcome() == "passed"
+        host.worker.terminate()
+        host.worker.wait()
+        # The store starts this file over now and then, so only a listing finds all snapshots.
+        as_root("find", host.disk.path / "data", "-path", "*/longshore-layers/_data/changes", "-delete")
+        host.disk.fill("bytes")
+        start()
+        until("the worker has started without them", lambda: listed_snapshots(user) == 0)
+        host.disk.free()
+        until("the worker lists them", lambda: listed_snapshots(user) == 1)
+        assert user.run(*steps).outcome() == "passed"
+        # A worker that had taken the full disk for a lack of supervisors would have made an ordinary copy.
+        assert len(host.stored("layers")) == 1
+
+
+def listed_snapshots(user):
+    return sum(worker["snapshots"] for worker in user.json("workers"))

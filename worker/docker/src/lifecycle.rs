@@ -84,7 +84,7 @@ async fn create_container(
             break own_root;
         }
         match create_supervised(parts, spec, image, own_root.is_ok()).await {
-            Err(error) if parts.supervisors.doubt() => {
+            Err(error) if !matches!(error, EngineError::DiskFull { .. }) && parts.supervisors.doubt() => {
                 tracing::debug!(%error, "checking whether supervisors still work");
             }
             Err(error) => return Err(error),

@@ -101,6 +101,7 @@ async fn run(parts: &Parts, worker: WorkerId, refused: Option<String>) {
         Some(because) => Err(because),
         None => try_supervisor(parts).await,
     };
+    parts.supervisors.end_assumption();
     if let Err(because) = tried {
         find_ipv6(parts, &worker).await;
         tracing::info!(because, "there are no supervisors: each command is the first process of its container");
@@ -180,8 +181,11 @@ async fn try_supervisor(parts: &Parts) -> Result<(), String> {
             tracing::debug!(%error, "trying a supervisor without an OOM score");
             continue;
         }
-        // Do not count a try in which the Engine was unreachable, because it does not show whether supervisors work.
-        let is_away = matches!(error, EngineError::Unreachable { .. });
+        if matches!(error, EngineError::DiskFull { .. }) {
+            parts.supervisors.assume(); // the worker must start, so that it can make room
+        }
+        // Do not count such a try, because it does not show whether supervisors work.
+        let is_away = matches!(error, EngineError::Unreachable { .. } | EngineError::DiskFull { .. });
         tries += u32::from(!is_away);
         if !is_away && (error.class() != ErrorClass::Retry || tries >= TRIES) {
             let dir = parts.supervisors.duty().map_or(Path::new(""), |duty| duty.dir.as_path());

@@ -14,7 +14,7 @@ use bollard::query_parameters::EventsOptionsBuilder;
 use futures_util::stream::{BoxStream, StreamExt};
 use longshore_engine::{EngineError, SNAPSHOT_CHANGES_MAX, SnapshotChange, SnapshotWatch};
 use longshore_protocol::SnapshotId;
-use longshore_supervisor::overlay::Cursor;
+use longshore_supervisor::overlay::{Cursor, Inventory};
 use tokio::sync::mpsc;
 
 use super::remove::Snapshots;
@@ -44,12 +44,11 @@ type Events = BoxStream<'static, Vec<Result<EventMessage, ClientError>>>;
 impl Snapshots {
     /// Lists all snapshots, newest first.
     pub(crate) async fn list(&self) -> Result<Vec<SnapshotId>, EngineError> {
-        Ok(self.list_with_positions().await?.0)
+        Ok(self.list_with(self.inventory_unless_full().await?).await?.0)
     }
 
-    async fn list_with_positions(&self) -> Result<(Vec<SnapshotId>, Names, Cursor), EngineError> {
-        // List the store first. A snapshot that becomes ordinary is an image before it leaves the store.
-        let mut stored = Box::pin(self.inventory()).await?;
+    /// The store is listed first, because a snapshot that becomes ordinary is an image before it leaves the store.
+    async fn list_with(&self, mut stored: Inventory) -> Result<(Vec<SnapshotId>, Names, Cursor), EngineError> {
         let (images, names) = Names::of(newest_first(&self.api).await?);
         stored.snapshots.sort_by_key(|(_, used_at_ms)| std::cmp::Reverse(*used_at_ms));
         let stacks = stored.snapshots.into_iter().map(|(name, _)| SnapshotId(name));
@@ -61,7 +60,7 @@ impl Snapshots {
         let mut events = events(&self.api);
         let mut early = BTreeSet::new();
         // Read the events while the listing runs, so that no change during the listing is missed.
-        let mut listing = pin!(self.list_with_positions());
+        let mut listing = pin!(async { self.list_with(Box::pin(self.inventory()).await?).await });
         let (here, names, cursor) = loop {
             tokio::select! {
                 found = &mut listing => break found?,

@@ -12,7 +12,11 @@ use longshore_supervisor::overlay::{Inventory, LayerStore, Removal, Stack};
 
 use super::remove::Snapshots;
 use crate::api::errors::lacks_layer;
+use crate::images::{EMPTY_IMAGE, ensure_empty_image};
 use crate::supervised::BASES;
+
+/// Ends the tag of an image that had no name.
+const UNNAMED: &str = "-unnamed";
 
 /// A stack is referred to by this prefix and the id of its top layer, as an image is by its id.
 const LAYER: &str = "longshore-layer:";
@@ -85,21 +89,30 @@ impl Snapshots {
         Ok(was_there)
     }
 
-    /// Tags an image on which a layer now rests. An image without a name gets none, because removing an image's last
-    /// name deletes it.
+    /// Tags an image on which a layer now rests.
     pub(crate) async fn hold_base(&self, id: &str) -> Result<(), EngineError> {
         let Some(image) = self.api.inspect_image(id).await? else { return Ok(()) };
         let names: Vec<_> = [image.repo_tags, image.repo_digests].into_iter().flatten().flatten().collect();
-        if names.is_empty() {
-            return Ok(());
+        let tag = tag_of(id) + if names.is_empty() { UNNAMED } else { "" };
+        if names.contains(&tag) { Ok(()) } else { self.api.tag_image(id, &tag).await }
+    }
+
+    /// Removes a tag in [`BASES`]. Removing an image's last name deletes it, so one that had no name first loses the
+    /// tag to another image.
+    async fn untag_base(&self, tag: &str) -> Result<(), EngineError> {
+        if tag.ends_with(UNNAMED) && self.image_id(tag).await?.is_some() {
+            ensure_empty_image(&self.api).await?;
+            self.api.tag_image(EMPTY_IMAGE, tag).await?;
         }
-        self.api.tag_image(id, &tag_of(id)).await
+        self.remove_name(tag).await
     }
 
     /// Untags the images on which no layer rests any more.
     pub(crate) async fn release_bases(&self) -> Result<(), EngineError> {
         for id in self.supervisors.in_any_store(LayerStore::unused_bases).await?.unwrap_or_default() {
-            Box::pin(self.remove_name(&tag_of(&id))).await?;
+            for suffix in ["", UNNAMED] {
+                Box::pin(self.untag_base(&(tag_of(&id) + suffix))).await?;
+            }
             // Another worker may have put a layer on the image meanwhile, and tagged it just before.
             let base = id.clone();
             if !self.supervisors.in_store(|store| store.forget_base(base)).await? {
@@ -117,12 +130,8 @@ impl Snapshots {
 
     /// Lists the store, after deleting what has lost its container or its image.
     pub(crate) async fn inventory(&self) -> Result<Inventory, EngineError> {
-        let found = match self.supervisors.in_any_store(LayerStore::inventory).await {
-            Ok(Some(found)) => found,
-            Ok(None) => return Box::pin(self.release_bases_of_pruned_store()).await.map(|()| Inventory::default()),
-            // The images must still be listed, so that their eviction makes room for the mounter.
-            Err(EngineError::DiskFull { .. }) => return Ok(Inventory::default()),
-            Err(error) => return Err(error),
+        let Some(found) = self.supervisors.in_any_store(LayerStore::inventory).await? else {
+            return Box::pin(self.release_bases_of_pruned_store()).await.map(|()| Inventory::default());
         };
         // List the containers after the holders, because a container exists before its holder does.
         let mut holders: HashSet<_> = found.holders.iter().cloned().collect();
@@ -145,6 +154,12 @@ impl Snapshots {
         if has_lost { self.supervisors.in_store(LayerStore::inventory).await } else { Ok(found) }
     }
 
+    /// For those who make room. If the disk is too full for the mounter to start, they must still find the images.
+    pub(super) async fn inventory_unless_full(&self) -> Result<Inventory, EngineError> {
+        let found = Box::pin(self.inventory()).await;
+        if matches!(found, Err(EngineError::DiskFull { .. })) { Ok(Inventory::default()) } else { found }
+    }
+
     async fn release_bases_of_pruned_store(&self) -> Result<(), EngineError> {
         if !self.api.is_local() {
             return Ok(());
@@ -153,7 +168,7 @@ impl Snapshots {
         let tags: Vec<_> = names.filter(|name| name.split(':').next() == Some(BASES)).collect();
         if !tags.is_empty() && matches!(self.supervisors.store_directory().await, Ok(None)) {
             for tag in tags {
-                self.remove_name(&tag).await?;
+                self.untag_base(&tag).await?;
             }
         }
         Ok(())

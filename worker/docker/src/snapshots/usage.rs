@@ -31,7 +31,7 @@ impl Snapshots {
 
     /// Lists the snapshots with their times of last use, least recently used first.
     pub(crate) async fn describe(&self) -> Result<Vec<SnapshotInfo>, EngineError> {
-        let stacks = Box::pin(self.inventory()).await?.snapshots.into_iter();
+        let stacks = self.inventory_unless_full().await?.snapshots.into_iter();
         let mut found: Vec<_> =
             stacks.map(|(id, used_at_ms)| SnapshotInfo { id: SnapshotId(id), used_at_ms }).collect();
         for listed in self.api.list_images("longshore/*").await? {
