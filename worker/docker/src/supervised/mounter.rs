@@ -142,7 +142,7 @@ impl Supervisors {
         if status < 500 || self.is_hopeless() || !*self.mounter.had_layers.get_or_try_init(has_layers).await? {
             return Ok(None);
         }
-        tracing::warn!("no snapshot can be used until the mounter starts, or the volume {STORE_VOLUME} is removed");
+        tracing::warn!("no snapshot can be used until the mounter starts, or they are deleted with {STORE_VOLUME}");
         self.mounter.helper.expect_to_work().await;
         self.claim_mounter(helper::claim_store).await.map(Some)
     }

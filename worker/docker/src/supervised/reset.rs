@@ -11,7 +11,6 @@ use longshore_supervisor::overlay::{Base, Root};
 
 use super::roots::FirstRoot;
 use super::supervisors::{Routing, Supervisors};
-use crate::containers;
 
 impl Supervisors {
     pub(crate) async fn reset(&self, container: &ContainerName) -> Result<Reset, EngineError> {
@@ -75,9 +74,7 @@ impl Supervisors {
             }
         };
         let tried = tried.await;
-        self.end(&name).await;
-        self.forget(&name).await;
-        containers::remove(&self.api, &name).await.map_err(text)?;
+        self.remove(&name).await.map_err(text)?;
         self.remove_root(&name).await;
         tried
     }

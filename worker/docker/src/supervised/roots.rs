@@ -49,14 +49,8 @@ struct State {
     fallbacks: HashSet<String>,
     has_worked: bool,
     /// Whether the Engine's settings show that no trial would pass.
-    is_hopeless: bool,
+    is_unfit: bool,
     failed_at: Option<Instant>,
-}
-
-impl State {
-    fn is_paused(&self) -> bool {
-        self.is_hopeless || !self.has_worked && self.failed_at.is_some_and(|at| at.elapsed() < PAUSE)
-    }
 }
 
 /// A container that has a root of its own.
@@ -94,9 +88,11 @@ pub(crate) struct FirstRoot {
 impl Supervisors {
     /// Whether it is worth creating a container for [`give_root`](Self::give_root).
     pub(crate) fn may_give_roots(&self) -> Result<(), ContainerUse> {
+        let State { has_worked, is_unfit, failed_at, .. } = *self.roots.state.lock();
+        let is_paused = !has_worked && failed_at.is_some_and(|at| at.elapsed() < PAUSE);
         if self.duty().is_none_or(|duty| !duty.switches_roots) {
             Err(ContainerUse::Disabled)
-        } else if self.mounter.helper.has_failed() || self.roots.state.lock().is_paused() {
+        } else if is_unfit || is_paused || self.mounter.helper.has_failed() {
             Err(ContainerUse::NoLayers)
         } else {
             Ok(())
@@ -105,14 +101,14 @@ impl Supervisors {
 
     /// Whether it is known that the mounter cannot serve this worker.
     pub(super) fn is_hopeless(&self) -> bool {
-        self.roots.state.lock().is_hopeless || self.is_direct()
+        self.roots.state.lock().is_unfit || self.is_direct()
     }
 
     /// Spares an Engine the trial, which would cost each local run a container, if its containers have a user namespace
     /// or the mounter would run under gVisor.
     pub(crate) fn note_engine(&self, info: &SystemInfo, has_gvisor_by_default: bool) {
         let mut options = info.security_options.iter().flatten();
-        self.roots.state.lock().is_hopeless =
+        self.roots.state.lock().is_unfit =
             has_gvisor_by_default || options.any(|option| ["name=rootless", "name=userns"].contains(&&**option));
     }
 
