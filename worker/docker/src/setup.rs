@@ -20,6 +20,7 @@ use super::findings::{Findings, Subject};
 use super::images::{EMPTY_IMAGE, ensure_empty_image};
 use super::lifecycle;
 use super::parts::Parts;
+use super::supervised::Directories;
 
 /// The delay before the first retry when the Engine does not respond. It doubles up to the maximum.
 const RETRY_FIRST: Duration = Duration::from_millis(100);
@@ -76,7 +77,7 @@ pub(super) async fn begin_under_runtime(parts: &Parts, duty: WorkerSetup) -> Res
     if let Err(error) = parts.snapshots.remove_unfinished(&worker).await {
         tracing::debug!(%error, "unfinished snapshots could not be removed");
     }
-    use_supervisors(parts).await;
+    use_supervisors(parts, parts.supervisors.directories().await).await;
     Ok(())
 }
 
@@ -97,6 +98,7 @@ async fn run(parts: &Parts, worker: WorkerId, refused: Option<String>) {
         // could mistake a snapshot that is being flattened for the leftover of a crash.
         tracing::debug!(%error, "unfinished snapshots could not be removed");
     }
+    let directories = parts.supervisors.directories().await;
     let tried = match refused {
         Some(because) => Err(because),
         None => try_supervisor(parts).await,
@@ -114,7 +116,7 @@ async fn run(parts: &Parts, worker: WorkerId, refused: Option<String>) {
         let lowers_oom_score = parts.supervisors.lowers_oom_score();
         Findings { subject, has_ipv6, lowers_oom_score }.write(file.to_owned()).await;
     }
-    use_supervisors(parts).await;
+    use_supervisors(parts, directories).await;
     if file.is_some() {
         parts.namespaces.until_wanted().await;
     }
@@ -144,9 +146,8 @@ async fn pool_namespaces(parts: &Parts) {
     }
 }
 
-async fn use_supervisors(parts: &Parts) {
-    // List the container directories that a crash might have left behind, before steps can create new ones.
-    let directories = parts.supervisors.directories().await;
+/// Also deletes those `directories` that a crash has left. They must be listed before steps can create new ones.
+async fn use_supervisors(parts: &Parts, directories: Option<Directories>) {
     parts.supervisors.set_way(Some(ExecMode::Supervised));
     if let (Some(directories), Ok(containers)) = (directories, parts.api.list_containers(None).await) {
         let names = containers.iter().flat_map(names_of).map(str::to_owned).collect();

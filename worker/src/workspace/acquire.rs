@@ -115,9 +115,10 @@ impl Workspace {
         self.next = None;
         let origin = fork.map(|fork| self.join(context, job, fork));
         let created = container::create(context, spec).await?;
-        // Fail if the command was built for a supervisor, but supervisors turn out not to work. This happens when the
-        // test results that an earlier worker saved for this Engine are outdated. A retry will use the correct mode.
-        if context.config.findings.is_some() && context.supervised().await != self.supervised {
+        // Fail if the command was built for a supervisor, which was only assumed to work. A retry will go without.
+        let may_differ = context.config.findings.is_some() || created.resettable == Err(ContainerUse::Disabled);
+        if may_differ && context.supervised().await != self.supervised {
+            context.settle_capabilities().await;
             let reason = "supervisors no longer work here".to_owned();
             return Err(EngineError::Refused { operation: "create", status: 409, reason });
         }

@@ -94,7 +94,7 @@ impl Snapshots {
         let Some(image) = self.api.inspect_image(id).await? else { return Ok(()) };
         let names: Vec<_> = [image.repo_tags, image.repo_digests].into_iter().flatten().flatten().collect();
         let tag = tag_of(id) + if names.is_empty() { UNNAMED } else { "" };
-        if names.contains(&tag) { Ok(()) } else { self.api.tag_image(id, &tag).await }
+        if names.iter().any(|name| name.starts_with(&tag_of(id))) { Ok(()) } else { self.api.tag_image(id, &tag).await }
     }
 
     /// Removes a tag in [`BASES`]. Removing an image's last name deletes it, so one that had no name first loses the

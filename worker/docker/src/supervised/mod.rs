@@ -37,5 +37,5 @@ mod wrapper;
 pub(crate) use self::helper::{BASES, STORE_VOLUME};
 pub(crate) use self::roots::{FirstRoot, Rooted};
 pub(crate) use self::start::MOUNTED_AT;
-pub(crate) use self::supervisors::{Supervisors, volumes_of};
+pub(crate) use self::supervisors::{Directories, Supervisors, volumes_of};
 pub(crate) use self::wrapper::TrustWrapper;

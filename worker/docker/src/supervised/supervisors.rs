@@ -44,7 +44,7 @@ pub(crate) struct Supervisors {
     begun: OnceLock<Begun>,
     /// Whether commands run with or without a supervisor. `None` until it is known whether supervisors work here.
     way: watch::Sender<Option<ExecMode>>,
-    /// Whether the execution mode in `way` was taken from an earlier worker's saved test results, without a new test.
+    /// Whether the execution mode in `way` is untested: it comes from saved findings, or the disk is too full.
     is_assumed: AtomicBool,
     /// Whether containers can get an OOM score below 0. An Engine without `CAP_SYS_RESOURCE` (rootless, or in a
     /// container) cannot do that, and says only that the start failed.
