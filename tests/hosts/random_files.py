@@ -85,7 +85,7 @@ def rename_parents_directory(rng):
 
 def look():
     """Every kind of snapshot keeps the lines `file`. Sockets are left out, because no later step gets them."""
-    first_names = {}
+    names_by_inode = {}
     for path in [ROOT, *tree()]:
         about = os.lstat(path)
         names = sorted(os.listxattr(path, follow_symlinks=False))
@@ -93,7 +93,8 @@ def look():
         facts = [path, stat.filemode(about.st_mode), about.st_uid, about.st_gid]
         if stat.S_ISREG(about.st_mode):
             with open(path, "rb") as file:
-                facts += [about.st_size, zlib.crc32(file.read()), first_names.setdefault(about.st_ino, path)]
+                facts += [about.st_size, zlib.crc32(file.read())]
+            names_by_inode.setdefault(about.st_ino, []).append(path)
             facts += [about.st_mtime_ns // 10**9, attributes.get("security.capability")]
             if about.st_blocks * 512 < about.st_size:
                 print("holes", path)
@@ -102,6 +103,9 @@ def look():
         if not stat.S_ISSOCK(about.st_mode):
             print("file", *facts)
             print("exact", path, about.st_mtime_ns, attributes)
+    for names in names_by_inode.values():
+        if len(names) > 1:
+            print("links", names)
 
 
 if __name__ == "__main__":

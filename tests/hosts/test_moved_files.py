@@ -1,5 +1,6 @@
 """Whatever a step does to its files, its child sees the same: on this host, on the other store, and from a registry."""
 
+from ast import literal_eval
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -13,7 +14,7 @@ from .registry import running_registry
 IMAGE = "longshore-test/random-files:latest"
 PROGRAM = "/usr/bin/python3 -BS /random_files.py"
 CHAINS = 2 * SCALE
-EXACT = ("file", "exact")
+EXACT = ("file", "exact", "links")
 
 
 @pytest.fixture(scope="module")
@@ -34,6 +35,11 @@ def image_tar(tmp_path_factory):
 
 def lines(text, kinds):
     return [line for line in text.splitlines() if line.startswith(kinds)]
+
+
+def linked_pairs(text):
+    groups = [literal_eval(line.removeprefix("links ")) for line in lines(text, "links")]
+    return {(one, other) for names in groups for one in names for other in names}
 
 
 def check_chain(user, seed, here, there, kinds):
@@ -61,6 +67,9 @@ def check_chain(user, seed, here, there, kinds):
     assert lines(logs["three"], "file"), logs
     for child, parent in [("beside", "three"), ("moved", "three"), ("back", "four")]:
         assert lines(logs[child], kinds) == lines(logs[parent], kinds), child
+        # A commit keeps every hard link. On the containerd store, it also keeps one that a step has broken without
+        # changing the file.
+        assert linked_pairs(logs[child]) >= linked_pairs(logs[parent]), child
     return ended.steps["four"]["attempts"][0]["snapshot"], logs["four"]
 
 
