@@ -163,6 +163,19 @@ def test_a_fault_at_each_point_in_the_mounter(user, store, fault):
         check_host(user, host)
 
 
+def test_files_that_the_disk_has_failed_to_write_become_no_layer(user):
+    with own_host(user) as host:
+        host.start_worker(prefix=NOT_ROOT)
+        assert user.run(*pipeline()).outcome() == "passed"
+        with held_at(host, "syncfs", 1, partial(user.ok, "submit", user.file(*pipeline())), error="EIO"):
+            pass
+        user.ok("watch", "last")
+        # The next sync succeeds, although the files are still not on the disk.
+        assert len(parents_attempts(user)) == 2
+        assert len(host.stacks()) == 2
+        check_host(user, host)
+
+
 def has_reacted(log, offset):
     return re.search(r"(?i)no space|finished", log.read_text()[offset:])
 
