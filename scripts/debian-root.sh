@@ -13,7 +13,7 @@ set -euo pipefail
 packages=(docker.io docker-cli docker-registry rabbitmq-server iptables iproute2 procps busybox-static xz-utils bzip2
     sqlite3)
 # The registry package is left out, because systemd would start it.
-bootable_packages=(linux-image-amd64 initramfs-tools systemd-sysv udev dbus kmod apparmor
+bootable_packages=(linux-image-amd64 initramfs-tools systemd-sysv udev dbus kmod apparmor xfsprogs
     docker.io docker-cli rabbitmq-server iptables iproute2 procps busybox-static sqlite3)
 
 # Packages are not installed with debootstrap's --include, because it does not resolve alternative dependencies.
