@@ -120,6 +120,9 @@ def test_a_fault_at_each_point(user, store, fault, layer):
             print(point)
             # After this run the worker has started its helpers.
             assert user.run(*pipeline(**keys)).outcome() == "passed"
+            if point == "kept, and not named":
+                # The worker tags only an image that lacks the tag.
+                host.docker("rmi", *host.images("longshore-base"))
             proxy = blobs if point == "half unpacked" else engine
             proxy.hold(call)
             user.ok("submit", user.file(*pipeline(**keys)))
