@@ -94,8 +94,8 @@ def look():
         if stat.S_ISREG(about.st_mode):
             with open(path, "rb") as file:
                 facts += [about.st_size, zlib.crc32(file.read())]
-            names_by_inode.setdefault(about.st_ino, []).append(path)
             facts += [about.st_mtime_ns // 10**9, attributes.get("security.capability")]
+            names_by_inode.setdefault(about.st_ino, []).append(path)
             if about.st_blocks * 512 < about.st_size:
                 print("holes", path)
         elif stat.S_ISLNK(about.st_mode):

@@ -107,4 +107,4 @@ def test_files_move_to_and_from_a_worker_that_only_commits(user, image_tar, thro
     with two_engines(user, image_tar, through) as (host, _, flags):
         host.start_worker("--pool", "containerd", *flags)
         user.worker(ADMIN, "--pool", "overlay2", "--slots", "1", "--snapshots", "commit", *flags)
-        check_both_directions(user, "file")
+        check_both_directions(user, ("file", "links"))
