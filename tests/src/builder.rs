@@ -1,11 +1,11 @@
 //! Describes a fleet before it is started.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::fleet::{Fleet, Worker, WorkerSpec};
 use crate::pair::{CoordinatorPair, Endpoints};
 use crate::ports::free_address;
-use crate::services;
+use crate::{binary, services};
 
 /// The lease of the tests' fleets, in seconds. Short, so that a lost worker is noticed soon; long enough for a machine
 /// whose two cores compile something else at the same time.
@@ -15,6 +15,7 @@ pub const LEASE_SECS: u32 = 10;
 #[derive(Debug, Default)]
 pub struct FleetBuilder {
     workers: Vec<(String, WorkerSpec)>,
+    program: Option<PathBuf>,
     amqp: Option<String>,
     lease_secs: Option<u32>,
     coordinators: Option<Endpoints>,
@@ -93,6 +94,13 @@ impl FleetBuilder {
         self
     }
 
+    /// Runs another build of `longshore` as the coordinator and the workers, such as an earlier release.
+    #[must_use]
+    pub fn program(mut self, program: &Path) -> Self {
+        self.program = Some(program.to_owned());
+        self
+    }
+
     /// Uses another broker than the one that all tests share.
     #[must_use]
     pub fn amqp(mut self, address: &str) -> Self {
@@ -135,6 +143,7 @@ impl FleetBuilder {
             (unique_prefix(), amqp, free_address(), None)
         };
         Fleet {
+            program: self.program.unwrap_or_else(|| binary::longshore().to_owned()),
             prefix,
             amqp,
             lease_secs: self.lease_secs.unwrap_or(LEASE_SECS),

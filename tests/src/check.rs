@@ -53,7 +53,8 @@ impl Fleet {
         }
     }
 
-    async fn check_run(&self, run: RunId) {
+    /// Checks one run that has settled and whose logs are closed.
+    pub async fn check_run(&self, run: RunId) {
         let view: RunView = self.get(&format!("/v1/runs/{run}")).await;
         assert!(view.summary.outcome.is_some(), "{run} is not settled");
         settled_once(&self.entry_counts(&run.to_string()).await, &view);

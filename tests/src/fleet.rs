@@ -24,6 +24,8 @@ const WORKER_READY: &str = "longshore worker: ready";
 /// A fleet under test.
 #[derive(Debug)]
 pub struct Fleet {
+    /// The build of `longshore` that the coordinator and the workers run.
+    pub(crate) program: PathBuf,
     pub(crate) prefix: String,
     pub(crate) amqp: String,
     pub(crate) lease_secs: u32,
@@ -104,7 +106,7 @@ impl Fleet {
         let state = self.coordinator_state().display().to_string();
         let args = ["coordinator", "--listen", &self.address, "--state", &state].map(str::to_owned);
         let args = [&args[..], &self.coordinator_args, &self.common_args(&self.amqp)].concat();
-        self.coordinator = Some(Process::start_with("coordinator", &args, &self.env, &[]));
+        self.coordinator = Some(Process::start_program(&self.program, "coordinator", &args, &self.env, &[]));
     }
 
     /// Gives the coordinator more arguments from its next start on.
@@ -142,13 +144,23 @@ impl Fleet {
         let entering = namespace.iter().flat_map(|path| ["nsenter".to_owned(), format!("--net={}", path.display())]);
         let user = if self.has_ordinary_workers { as_ordinary_user(engine, &worker.state) } else { Vec::new() };
         let launcher: Vec<_> = entering.chain(user).collect();
-        let process = Process::start_with(&format!("worker {name}"), &args, &self.env, &launcher);
+        let process = Process::start_program(&self.program, &format!("worker {name}"), &args, &self.env, &launcher);
         self.member(name).process = Some(process);
     }
 
     /// From its next start on, a worker reaches the coordinator's API through this proxy.
     pub fn route(&mut self, name: &str, proxy: &Proxy) {
         self.member(name).coordinator = Some(proxy.address().to_owned());
+    }
+
+    /// Sends this test's requests to one coordinator of a pair, and not through the pair's proxy.
+    pub fn send_requests_to(&mut self, address: &str) {
+        address.clone_into(&mut self.address);
+    }
+
+    /// Reads the journal by another address than the coordinators use.
+    pub fn read_journal_from(&mut self, database: Database) {
+        self.database = Some(database);
     }
 
     fn common_args(&self, amqp: &str) -> Vec<String> {

@@ -93,6 +93,8 @@ async fn accept(listener: TcpListener, coordinators: Arc<Vec<String>>, leader: w
 async fn forward(mut client: TcpStream, coordinators: Arc<Vec<String>>, mut leader: watch::Receiver<Option<usize>>) {
     let Ok(Some(chosen)) = leader.wait_for(Option::is_some).await.map(|leader| *leader) else { return };
     let Ok(mut server) = TcpStream::connect(&coordinators[chosen]).await else { return };
+    // Nagle's algorithm would hold small messages back. Both calls fail only for a connection that has ended.
+    let _ = client.set_nodelay(true).and(server.set_nodelay(true));
     let deposed = leader.wait_for(|now| *now != Some(chosen));
     tokio::select! {
         _ = tokio::io::copy_bidirectional(&mut client, &mut server) => {}

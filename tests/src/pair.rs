@@ -1,5 +1,6 @@
 //! Two coordinators on one Postgres, a leader and a standby (P21), behind one address.
 
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use longshore_protocol::Epoch;
@@ -11,8 +12,8 @@ use crate::leader_proxy::{LOOK_EVERY, LeaderProxy};
 use crate::ports::free_address;
 use crate::postgres::Database;
 use crate::process::Process;
-use crate::services;
 use crate::wait::{poll, within_patience};
+use crate::{binary, services};
 
 /// Both coordinators. Each has an index, 0 or 1.
 #[derive(Debug)]
@@ -22,6 +23,29 @@ pub struct CoordinatorPair {
     proxy: LeaderProxy,
     /// The state directory that both coordinators share. It holds everything that is not in the database.
     state: TempDir,
+    settings: PairSettings,
+}
+
+/// How both coordinators are started.
+#[derive(Clone, Debug)]
+pub struct PairSettings {
+    /// The build of `longshore`.
+    pub program: PathBuf,
+    /// The prefix of the fleet's queue names.
+    pub prefix: String,
+    /// The workers' lease.
+    pub lease_secs: u32,
+    /// More command-line arguments.
+    pub args: Vec<String>,
+    /// More environment variables.
+    pub env: Vec<(String, String)>,
+}
+
+impl Default for PairSettings {
+    fn default() -> Self {
+        let program = binary::longshore().to_owned();
+        Self { program, prefix: unique_prefix(), lease_secs: LEASE_SECS, args: Vec::new(), env: Vec::new() }
+    }
 }
 
 /// What a fleet needs to use these coordinators.
@@ -56,13 +80,18 @@ impl CoordinatorPair {
 
     /// Like `start`, but uses an existing database and its state directory.
     pub async fn restore(database: Database, state: TempDir) -> Self {
-        let prefix = unique_prefix();
+        Self::start_with(database, state, PairSettings::default()).await
+    }
+
+    /// Like `restore`, but with other settings than those of the tests.
+    pub async fn start_with(database: Database, state: TempDir, settings: PairSettings) -> Self {
+        let prefix = settings.prefix.clone();
         let amqp = services::env("LONGSHORE_TEST_AMQP");
         let address = free_address();
         let members = [(); 2].map(|()| Member { address: free_address(), process: None });
         let proxy = LeaderProxy::start(&address, members.iter().map(|member| member.address.clone()).collect()).await;
         let endpoints = Endpoints { prefix, amqp, address, database };
-        let mut pair = Self { endpoints, members, proxy, state };
+        let mut pair = Self { endpoints, members, proxy, state, settings };
         for index in 0..2 {
             pair.spawn(index);
         }
@@ -76,15 +105,17 @@ impl CoordinatorPair {
     /// Starts one coordinator without waiting for it.
     pub fn spawn(&mut self, index: usize) {
         let state = self.state.path().display().to_string();
-        let lease = LEASE_SECS.to_string();
+        let PairSettings { program, lease_secs, args: more, env, .. } = &self.settings;
+        let lease = lease_secs.to_string();
         let Endpoints { prefix, amqp, database, .. } = &self.endpoints;
         let args = [
             ["coordinator", "--listen", &self.members[index].address, "--state", &state],
             ["--database", database.address(), "--amqp", amqp, "--prefix"],
         ];
         let args = [args.as_flattened(), &[prefix.as_str(), "--lease", &lease]].concat();
-        let args: Vec<String> = args.into_iter().map(str::to_owned).collect();
-        self.members[index].process = Some(Process::start(&format!("coordinator {index}"), &args));
+        let args: Vec<String> = args.into_iter().map(str::to_owned).chain(more.iter().cloned()).collect();
+        self.members[index].process =
+            Some(Process::start_program(program, &format!("coordinator {index}"), &args, env, &[]));
     }
 
     /// The process of one coordinator, which must be running.
@@ -92,9 +123,19 @@ impl CoordinatorPair {
         self.members[index].process.as_mut().expect("it runs")
     }
 
+    /// The process id of one coordinator, or `None` if it was killed.
+    pub fn pid(&self, index: usize) -> Option<u32> {
+        self.members[index].process.as_ref().map(Process::pid)
+    }
+
     /// The address of one coordinator, without the proxy.
     pub fn address_of(&self, index: usize) -> &str {
         &self.members[index].address
+    }
+
+    /// The state directory that both coordinators share.
+    pub fn state(&self) -> &Path {
+        self.state.path()
     }
 
     /// The database that both coordinators share.

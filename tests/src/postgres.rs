@@ -43,6 +43,18 @@ impl Database {
         &self.address
     }
 
+    /// The server's `host:port`.
+    pub fn server(&self) -> &str {
+        let (_, rest) = self.address.rsplit_once('@').expect("an address has a user");
+        rest.split('/').next().unwrap_or(rest)
+    }
+
+    /// The same database behind a proxy at `host:port`. Connections do not ask for TLS, so the proxy can read them.
+    #[must_use]
+    pub fn through(&self, proxy: &str) -> Self {
+        Self { address: format!("{}?sslmode=disable", self.address.replacen(self.server(), proxy, 1)) }
+    }
+
     /// Opens a direct connection to the database, bypassing the coordinator's store.
     pub async fn connect(&self) -> PgConnection {
         connect(&self.address).await

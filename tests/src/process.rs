@@ -33,7 +33,18 @@ impl Process {
 
     /// Like `start`, but with extra environment variables, and behind a `launcher` such as `nsenter`, which may be empty.
     pub fn start_with(name: &str, args: &[String], env: &[(String, String)], launcher: &[String]) -> Self {
-        let mut child = command(launcher)
+        Self::start_program(binary::longshore(), name, args, env, launcher)
+    }
+
+    /// Like `start_with`, but runs the given build of `longshore`, such as an earlier release.
+    pub fn start_program(
+        program: &Path,
+        name: &str,
+        args: &[String],
+        env: &[(String, String)],
+        launcher: &[String],
+    ) -> Self {
+        let mut child = command_of(program, launcher)
             .args(args)
             .envs(env.iter().cloned())
             .stdin(Stdio::null())
@@ -151,9 +162,13 @@ pub fn as_ordinary_user(engine: &str, home: &Path) -> Vec<String> {
 /// A command for `longshore` that ignores the settings of the user who runs the tests. A `launcher` must exec its
 /// command, so that the process id is longshore's own.
 pub fn command(launcher: &[String]) -> Command {
-    let mut command = Command::new(launcher.first().map_or_else(|| binary::longshore().into(), OsString::from));
+    command_of(binary::longshore(), launcher)
+}
+
+fn command_of(program: &Path, launcher: &[String]) -> Command {
+    let mut command = Command::new(launcher.first().map_or_else(|| program.into(), OsString::from));
     if let [_, arguments @ ..] = launcher {
-        command.args(arguments).arg(binary::longshore());
+        command.args(arguments).arg(program);
     }
     // Every flag can also be set by an environment variable. Remove those variables, so that only the test's arguments
     // count. Keep LONGSHORE_SERVICES, which scripts/services.sh uses to find the processes of a killed test.
