@@ -4,9 +4,12 @@
 # docs/internals/benchmarks.md. A full run takes hours, mostly for the rows `core`, `scale` and `million`. Other work on
 # the machine changes the results.
 #
-#   bench.sh [--rows NAME,... [--containerd] [--user]] [--runs N]
+#   bench.sh [--rows NAME,... [--debug] [OPTIONS]] [--runs N]
 #   bench.sh --rows rest [--runs N]     continues the last run of all rows
 #   bench.sh --list
+#
+# --debug uses the unoptimised build that the tests share. With LONGSHORE_TEST_BINARY, only the program that measures is
+# unoptimised. tests/bench/options.rs has the other OPTIONS.
 #
 # The benchmarks run as root in a new network namespace, so the clients reach only its loopback.
 set -euo pipefail
@@ -24,6 +27,13 @@ bench=$target/bench
 services=$bench/services
 containerd_services=$bench/containerd
 venv=$bench/venv
+
+# The release that the benchmarks of a large fleet compare with.
+release=0.4.0
+
+profile=dist
+[[ " $* " != *' --debug '* ]] || profile=dev
+built=$target/${profile/dev/debug}
 
 # All processes that this script started are marked, so `down` ends them too.
 stop() {
@@ -45,8 +55,10 @@ make_venv() {
 
 # Only the row `scale` needs the simulator. It is built separately to keep its cargo features out of the measured binary.
 build() {
-    in_group cargo build --profile dist --locked -p longshore -p longshore-tests --bin longshore --bin longshore-bench
-    [[ " $* " == *' --rows '* && ! "$*" =~ scale|rest ]] || in_group cargo build --profile dist --locked -p longshore-sim
+    local programs=(--bin longshore --bin longshore-bench)
+    [ -z "${LONGSHORE_TEST_BINARY:-}" ] || programs=(--bin longshore-bench)
+    in_group cargo build --profile "$profile" --locked -p longshore -p longshore-tests "${programs[@]}"
+    [[ " $* " == *' --rows '* && ! "$*" =~ scale|rest ]] || in_group cargo build --profile "$profile" --locked -p longshore-sim
 }
 
 # Starts two Engines with the containerd image store, and exports their addresses as LONGSHORE_BENCH_CONTAINERD_*.
@@ -56,20 +68,33 @@ start_containerd_engines() {
     load_env <(sed -n 's/^LONGSHORE_TEST_DOCKER_/LONGSHORE_BENCH_CONTAINERD_/p' "$containerd_services/env")
 }
 
-# inside ARGUMENTS...: the part of this script that runs inside the network namespace.
-inside() {
-    at_exit stop
-    ip link set lo up
+# needs WHAT: whether a selected benchmark needs `docker`, `tools`, `postgres` or the earlier `release`.
+needs() { [[ " $LONGSHORE_BENCH_NEEDS " == *" $1 "* ]]; }
+
+start_services() {
+    "$root/scripts/services.sh" up "$services" --only "$1" --while "$LONGSHORE_BENCH_CALLER" 8>&-
+    load_env "$services/env"
+}
+
+start_with_engines() {
     say "starting RabbitMQ and four Docker Engines in $bench"
     export GOGC=100 # Go's default, so that Docker performs as it does for users
     start_containerd_engines
-    "$root/scripts/services.sh" up "$services" --only rabbitmq,docker-1,docker-2 --while "$LONGSHORE_BENCH_CALLER" 8>&-
-    load_env "$services/env"
+    start_services rabbitmq,docker-1,docker-2
     # Every Engine needs this image, because the benchmarks delete a worker's layers from a container.
     local engine
     for engine in LONGSHORE_{TEST_DOCKER,BENCH_CONTAINERD}_{1,2}; do
         DOCKER_HOST=${!engine} "$root/scripts/base-image.sh" test
     done
+}
+
+# inside ARGUMENTS...: the part of this script that runs inside the network namespace.
+inside() {
+    at_exit stop
+    ip link set lo up
+    ulimit -Sn "$(ulimit -Hn)" # for a thousand connections of clients, and for the files of two thousand queues
+    if needs docker; then start_with_engines; else start_services rabbitmq; fi
+    if needs postgres; then start_services postgres; fi
 
     # The fleets' state and spools must be on a disk, and /tmp may be in memory.
     mkdir -p "$bench/tmp"
@@ -78,8 +103,9 @@ inside() {
     LONGSHORE_BENCH_DOCKER=$(docker_path)
     export LONGSHORE_BENCH_DOCKER LONGSHORE_BENCH_VENV=$venv LONGSHORE_BENCH_WEB_VENV=$cache/web
     export LONGSHORE_BENCH_PACKAGES=$cache/bench-packages
-    ulimit -Sn "$(ulimit -Hn)" # the row `submits` has a thousand connections
-    in_group "$target/dist/longshore-bench" "$@"
+    LONGSHORE_BENCH_RELEASE=$cache/released/$(sed -n "s/^$release //p" tests/released/commits).dist
+    export LONGSHORE_BENCH_RELEASE
+    in_group "$built/longshore-bench" "$@"
 }
 
 # ---- command line -----------------------------------------------------------------------
@@ -88,19 +114,25 @@ case " $* " in
     ' --inside '*) inside "${@:2}"; exit ;;
     *' --list '*)
         build --rows none
-        exec "$target/dist/longshore-bench" --list
+        exec "$built/longshore-bench" --list
         ;;
 esac
 
 [[ ! ${LONGSHORE_TEST_BINARY:-} || " $* " == *' --rows '* ]] ||
     die "with LONGSHORE_TEST_BINARY, name the rows: a full run overwrites the benchmark pages in docs/"
-"$root/scripts/setup.sh" bench
-"$root/scripts/setup.sh" runners
+"$root/scripts/setup.sh" test
 mkdir -p "$bench"
 only_one "$bench/lock" "a benchmark"
 at_exit true # ends a build that is interrupted
 build "$@"
-make_venv
+LONGSHORE_BENCH_NEEDS=$("$built/longshore-bench" needs "$@")
+if needs docker || needs tools; then "$root/scripts/setup.sh" bench; fi
+if needs docker; then
+    "$root/scripts/setup.sh" runners
+    make_venv
+fi
+if needs release; then in_group env "RELEASES=$release" "$root/scripts/build-releases.sh" --optimised; fi
 # Another binary, such as an older release, can be measured by setting LONGSHORE_TEST_BINARY.
 as_root env "PATH=$PATH" "HOME=$HOME" "LONGSHORE_BENCH_CALLER=$$" "CARGO_TARGET_DIR=$target" "XDG_CACHE_HOME=${cache%/*}" \
-    "LONGSHORE_TEST_BINARY=${LONGSHORE_TEST_BINARY:-$target/dist/longshore}" unshare --net "$root/scripts/bench.sh" --inside "$@"
+    "LONGSHORE_BENCH_NEEDS=$LONGSHORE_BENCH_NEEDS" "LONGSHORE_TEST_BINARY=${LONGSHORE_TEST_BINARY:-$built/longshore}" \
+    unshare --net "$root/scripts/bench.sh" --inside "$@"

@@ -78,6 +78,7 @@ pub(crate) async fn view(fleet: &Fleet, run: RunId) -> Result<RunView> {
 }
 
 /// A request body with an already parsed pipeline, so that all remaining work is the coordinator's.
+#[derive(Clone)]
 pub(crate) struct Request {
     pub(crate) run: RunId,
     path: &'static str,

@@ -8,9 +8,11 @@
 //! * Baselines are [`naive`] (a loop over the Engine's API), [`celery`], and the `docker` program.
 //! * [`testbed`] has the services and the image of the steps ([`proc`] their memory). [`client`] submits runs and waits
 //!   for them, [`follow`] notes when their results and lines arrive, [`probe`] how soon a heartbeat is answered.
+//! * [`cluster`] is a fleet of a thousand [`simulated`] workers, with a [`remote_postgres`] that counts statements.
 
 mod celery;
 mod client;
+mod cluster;
 mod failure;
 mod fake_workers;
 mod figure;
@@ -24,12 +26,15 @@ mod probe;
 mod proc;
 mod profile;
 mod registry;
+mod remote_postgres;
 mod report;
 mod rows;
 mod script;
+mod simulated;
 mod testbed;
 mod xargs;
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::Instant;
 
@@ -40,8 +45,8 @@ use crate::failure::Result;
 use crate::kept::Kept;
 use crate::measure::Measurement;
 use crate::options::{Options, Rows, Setting, USAGE};
-use crate::rows::Name;
 use crate::rows::core_scale;
+use crate::rows::{Name, Need};
 use crate::testbed::{Testbed, output_of};
 
 #[tokio::main]
@@ -53,7 +58,13 @@ async fn main() -> ExitCode {
     if args.first().is_some_and(|arg| arg == core_scale::COMMAND) {
         return exit_code(core_scale::print_measurement(&args[1..]).map(|()| Vec::new()));
     }
-    match Options::parse(args) {
+    // `needs ARGUMENTS` prints what scripts/bench.sh must prepare for the selected benchmarks.
+    let asks_needs = args.first().is_some_and(|arg| arg == "needs");
+    match Options::parse(args.into_iter().skip(asks_needs.into())) {
+        Ok(Options::Run { rows, setting, .. }) if asks_needs => {
+            println!("{}", needs(&rows, setting).into_iter().map(<&str>::from).collect::<Vec<_>>().join(" "));
+            ExitCode::SUCCESS
+        }
         Ok(Options::List) => {
             list();
             ExitCode::SUCCESS
@@ -64,6 +75,10 @@ async fn main() -> ExitCode {
             ExitCode::from(2)
         }
     }
+}
+
+fn needs(rows: &Rows, setting: Setting) -> BTreeSet<Need> {
+    rows.names().iter().flat_map(|row| row.needs(setting.only)).copied().collect()
 }
 
 fn list() {
@@ -86,7 +101,7 @@ fn exit_code(problems: Result<Vec<String>>) -> ExitCode {
 /// Measures the selected benchmarks. Returns the problems of the report.
 async fn run(rows: &Rows, runs: usize, setting: Setting) -> Result<Vec<String>> {
     let began = Instant::now();
-    let testbed = Testbed::find(setting).await?;
+    let testbed = Testbed::find(setting, needs(rows, setting).contains(&Need::Docker)).await?;
     let machine = testbed.machine().await?;
     let dir = testbed.dir.join("rows");
     let (rows, kept) = match rows {
@@ -106,10 +121,13 @@ async fn run(rows: &Rows, runs: usize, setting: Setting) -> Result<Vec<String>> 
             }
         }
     }
-    problems.extend(entries.iter().flat_map(figure::Entry::problems));
     let file = testbed.dir.join("report.json");
     report::write_json(&file, &entries)?;
-    println!("\n{}", report::table(&entries));
+    // A trial has printed its values already, and its goals do not apply.
+    if !setting.is_trial() {
+        problems.extend(entries.iter().flat_map(figure::Entry::problems));
+        println!("\n{}", report::table(&entries));
+    }
     println!("{machine}{}", if setting.as_user { "- as an ordinary user\n" } else { "" });
     // Write the documentation pages only if all benchmarks were measured without a problem.
     if kept.is_some() && problems.is_empty() {

@@ -12,6 +12,7 @@ use tokio::process::Command;
 
 use crate::failure::{Failure, Result};
 use crate::figure::{Entry, Figure, Pair};
+use crate::options::Side;
 use crate::profile::Profile;
 use crate::testbed::Testbed;
 
@@ -109,7 +110,20 @@ async fn alternate<R: Row>(testbed: &Testbed, runs: usize) -> Result<Measurement
     let began = Instant::now();
     let mut row = R::set_up(testbed).await?;
     let mut measured = Measurement::new(R::FIGURES, R::IS_LONG);
-    if R::IS_LONG {
+    if testbed.setting.is_trial() {
+        let not_run = || vec![f64::NAN; R::FIGURES.len()];
+        let (mut values, mut baselines) = (not_run(), not_run());
+        if testbed.setting.only != Some(Side::Baseline) {
+            let profile;
+            (values, profile) = profiled(&mut row, testbed).await?;
+            eprintln!("  wrote {profile}");
+            measured.profile = Some(profile);
+        }
+        if testbed.setting.only != Some(Side::Ours) {
+            baselines = row.baseline().await?;
+        }
+        eprintln!("  run 1/1:{}", measured.add(R::FIGURES, &values, &baselines)?);
+    } else if R::IS_LONG {
         let (values, profile) = profiled(&mut row, testbed).await?;
         measured.profile = Some(profile);
         // Profile the baseline too, so that both sides bear the overhead of `perf`.
@@ -128,7 +142,8 @@ async fn alternate<R: Row>(testbed: &Testbed, runs: usize) -> Result<Measurement
         }
     }
     measured.settings = row.settings();
-    if measured.profile.is_none() && measured.entries(R::FIGURES).iter().any(|entry| !entry.holds) {
+    let misses_a_goal = measured.entries(R::FIGURES).iter().any(|entry| !entry.holds);
+    if misses_a_goal && measured.profile.is_none() && !testbed.setting.is_trial() {
         measured.profile = Some(profiled(&mut row, testbed).await?.1);
     }
     row.finish().await?;

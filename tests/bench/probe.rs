@@ -125,6 +125,7 @@ impl Probe {
             needs_room: Vec::new(),
             images: Vec::new(),
             needs_secrets: Vec::new(),
+            inventory: None,
             pull: None,
             disk_full: false,
             token_refused: false,

@@ -36,12 +36,32 @@ fn status(pid: u32, key: &str) -> Result<f64> {
 /// The resident set of a process and its descendants, in MiB. Shared pages count once.
 pub(crate) fn resident_of_tree_mib(pid: u32) -> Result<f64> {
     let mut all = 0.0;
+    // Fails if the process itself is gone.
+    resident_mib(pid)?;
     for pid in tree(pid) {
-        let text = fs::read_to_string(format!("/proc/{pid}/smaps_rollup"))?;
+        // A descendant may have ended meanwhile.
+        let text = fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).unwrap_or_default();
         let value = text.lines().find_map(|line| line.strip_prefix("Pss:")?.trim().strip_suffix(" kB"));
         all += value.and_then(|kib| kib.parse::<f64>().ok()).unwrap_or(0.0) / KIB_PER_MIB;
     }
     Ok(all)
+}
+
+/// The CPU seconds that a process has used so far.
+pub(crate) fn cpu_seconds_of(pid: u32) -> f64 {
+    times(pid, 2)
+}
+
+/// The CPU seconds of a process and its descendants, including those that have ended.
+pub(crate) fn cpu_seconds_of_tree(pid: u32) -> f64 {
+    tree(pid).into_iter().map(|pid| times(pid, 4)).sum()
+}
+
+/// The sum of the first `count` of utime, stime, cutime and cstime, which are fields 14 to 17 in proc(5).
+fn times(pid: u32, count: usize) -> f64 {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+    let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace().skip(11).take(count);
+    fields.filter_map(|ticks| ticks.parse::<f64>().ok()).sum::<f64>() / TICKS_PER_SECOND
 }
 
 fn tree(pid: u32) -> Vec<u32> {

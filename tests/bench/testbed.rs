@@ -7,7 +7,7 @@ use longshore_tests::{Fleet, FleetBuilder, binary, process, services};
 use tokio::process::Command;
 
 use crate::failure::{Failure, Result};
-use crate::options::Setting;
+use crate::options::{Setting, Side};
 
 /// The image of most steps: busybox and [`WORKLOAD`].
 pub(crate) const IMAGE: &str = "longshore-bench/base:latest";
@@ -23,13 +23,16 @@ const OVERLAY2: &str = "LONGSHORE_TEST_DOCKER";
 const CONTAINERD: &str = "LONGSHORE_BENCH_CONTAINERD";
 
 /// The lease in production. Heartbeats come every five seconds.
-const LEASE_SECS: u32 = 30;
+pub(crate) const LEASE_SECS: u32 = 30;
 
 #[derive(Clone)]
 pub(crate) struct Testbed {
     /// `target/bench`, with the report, the profiles and the benchmarks' directories.
     pub(crate) dir: PathBuf,
-    /// The address of the Engine, which both Longshore and the baseline use.
+    pub(crate) setting: Setting,
+    /// The optimised program of version 0.4.0. It exists if a selected benchmark needs it.
+    pub(crate) release: PathBuf,
+    /// The address of the Engine, which both Longshore and the baseline use. Empty if no selected benchmark needs one.
     pub(crate) engine: String,
     /// The process id of the Docker daemon.
     pub(crate) engine_pid: u32,
@@ -49,15 +52,17 @@ pub(crate) struct Testbed {
 }
 
 impl Testbed {
-    pub(crate) async fn find(Setting { on_containerd, as_user }: Setting) -> Result<Self> {
+    pub(crate) async fn find(setting: Setting, has_engines: bool) -> Result<Self> {
         let dir = services::target_dir().join("bench");
         std::fs::create_dir_all(dir.join("work"))?;
-        let (engine, engine_pid) = find_engine(OVERLAY2, 1)?;
+        let (engine, engine_pid) = if has_engines { find_engine(OVERLAY2, 1)? } else { Default::default() };
         let testbed = Self {
+            setting,
+            release: PathBuf::from(env("LONGSHORE_BENCH_RELEASE")?),
             engine,
             engine_pid,
             store: OVERLAY2,
-            as_user,
+            as_user: setting.as_user,
             image: IMAGE,
             amqp: env("LONGSHORE_TEST_AMQP")?,
             docker: env("LONGSHORE_BENCH_DOCKER")?,
@@ -65,8 +70,29 @@ impl Testbed {
             web_venv: PathBuf::from(env("LONGSHORE_BENCH_WEB_VENV")?),
             dir,
         };
+        if !has_engines {
+            return Ok(testbed);
+        }
         testbed.make_image().await?;
-        if on_containerd { testbed.on_containerd().await } else { Ok(testbed) }
+        if setting.on_containerd { testbed.on_containerd().await } else { Ok(testbed) }
+    }
+
+    /// The size of something: `full`, or `small` with `--small`.
+    pub(crate) fn size<T>(&self, full: T, small: T) -> T {
+        if self.setting.is_small { small } else { full }
+    }
+
+    /// The number of simulated workers.
+    pub(crate) fn workers(&self) -> usize {
+        self.setting.workers.unwrap_or(self.size(1000, 10))
+    }
+
+    /// The program of one side of a benchmark that compares with version 0.4.0.
+    pub(crate) fn program(&self, side: Side) -> &Path {
+        match side {
+            Side::Ours => binary::longshore(),
+            Side::Baseline => &self.release,
+        }
     }
 
     /// A testbed that uses the second Docker Engine, which gets the same image.
@@ -182,6 +208,16 @@ impl Testbed {
         let memory =
             value(read("/proc/meminfo"), "MemTotal").trim_end_matches(" kB").parse().unwrap_or(0.0) / 1024.0 / 1024.0;
         let kernel = read("/proc/sys/kernel/osrelease");
+        let version = output_of(Command::new(binary::longshore()).arg("--version")).await?;
+        let hardware = format!("{cores} cores of {processor}, {memory:.0} GiB of memory, Linux {}", kernel.trim());
+        let broker = package_version("rabbitmq-server").await;
+        let database = package_version("postgresql").await;
+        let tools = if self.engine.is_empty() { String::new() } else { self.tools().await? };
+        Ok(format!("- {}\n- {hardware}\n- RabbitMQ {broker}, Postgres {database}\n{tools}", version.trim()))
+    }
+
+    /// The versions of the Engine and of the Python packages, as a list.
+    async fn tools(&self) -> Result<String> {
         let engine = self
             .docker_output(&[
                 "info",
@@ -194,17 +230,7 @@ impl Testbed {
             ["celery==", "docker==", "e2b==", "SQLAlchemy==", "swe-rex=="].iter().any(|name| line.starts_with(name))
         };
         let python: Vec<&str> = python.lines().filter(measured).collect();
-        let broker = output_of(Command::new("dpkg-query").args(["-W", "-f", "${Version}", "rabbitmq-server"])).await;
-        let version = output_of(Command::new(binary::longshore()).arg("--version")).await?;
-        Ok(format!(
-            "- {}\n- {cores} cores of {processor}, {memory:.0} GiB of memory, Linux {}\n\
-             - Docker Engine {}\n- RabbitMQ {}\n- {}\n",
-            version.trim(),
-            kernel.trim(),
-            engine.trim(),
-            broker.unwrap_or_else(|_| "of unknown version".to_owned()),
-            python.join(", ")
-        ))
+        Ok(format!("- Docker Engine {}\n- {}\n", engine.trim(), python.join(", ")))
     }
 
     async fn make_image(&self) -> Result<()> {
@@ -222,6 +248,11 @@ impl Testbed {
         std::fs::write(dir.join("Dockerfile"), dockerfile)?;
         self.docker_output(&["build", "--quiet", "--tag", IMAGE, path_str(&dir)?]).await.map(drop)
     }
+}
+
+async fn package_version(package: &str) -> String {
+    let version = output_of(Command::new("dpkg-query").args(["-W", "-f", "${Version}", package])).await;
+    version.unwrap_or_else(|_| "of unknown version".to_owned())
 }
 
 /// The value of a variable that `scripts/bench.sh` sets.

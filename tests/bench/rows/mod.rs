@@ -2,6 +2,7 @@
 
 mod actions;
 mod batch;
+mod bucket;
 mod chain;
 mod commit;
 mod commits;
@@ -9,8 +10,11 @@ pub(crate) mod core_scale;
 mod data_files;
 mod download;
 mod fan;
+mod fleet;
 mod followers;
+mod github_limits;
 mod handover;
+mod history;
 mod idle;
 mod inject;
 mod logs;
@@ -37,6 +41,7 @@ mod switches;
 use crate::failure::Result;
 use crate::figure::Figure;
 use crate::measure::{Measurement, Row, measure};
+use crate::options::Side;
 use crate::testbed::Testbed;
 
 /// The name of a benchmark on the command line.
@@ -87,6 +92,28 @@ pub(crate) enum Name {
     MovePackagesContainerd,
     SnapshotGvisor,
     Switches,
+    Bucket,
+    GithubLimits,
+    History,
+    // These come last, because the queues of their workers stay in RabbitMQ and would slow the other benchmarks.
+    FleetSteps,
+    FleetCreates,
+    FleetFailover,
+    FleetOutput,
+    FleetSoak,
+}
+
+/// What `scripts/bench.sh` prepares besides RabbitMQ, if a selected benchmark needs it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
+pub(crate) enum Need {
+    /// Four Docker Engines, the Python packages of the baselines, and the tools.
+    Docker,
+    /// What `setup.sh bench` installs.
+    Tools,
+    Postgres,
+    /// The optimised program of version 0.4.0.
+    Release,
 }
 
 impl Name {
@@ -100,6 +127,25 @@ impl Name {
     pub(crate) fn parse(word: &str) -> std::result::Result<Self, String> {
         let found = Self::ALL.iter().copied().find(|name| name.as_str() == word);
         found.ok_or_else(|| format!("there is no row {word}; --list lists them"))
+    }
+
+    /// What the benchmark needs, if the `only` side or both sides run.
+    pub(crate) fn needs(self, only: Option<Side>) -> &'static [Need] {
+        let has_baseline = only != Some(Side::Ours);
+        match self {
+            Self::FleetSteps | Self::FleetCreates | Self::FleetFailover | Self::FleetOutput | Self::FleetSoak => {
+                if has_baseline {
+                    &[Need::Postgres, Need::Release]
+                } else {
+                    &[Need::Postgres]
+                }
+            }
+            Self::Bucket => &[Need::Docker, Need::Release],
+            Self::GithubLimits if has_baseline => &[Need::Tools, Need::Release],
+            Self::GithubLimits => &[Need::Tools],
+            Self::History => &[Need::Postgres, Need::Release],
+            _ => &[Need::Docker],
+        }
     }
 
     pub(crate) fn figures(self) -> &'static [Figure] {
@@ -148,6 +194,14 @@ impl Name {
             Self::MovePackagesContainerd => moves::Move::<moves::Packages<true>>::FIGURES,
             Self::SnapshotGvisor => snapshot::UnderGvisor::FIGURES,
             Self::Switches => switches::Switches::FIGURES,
+            Self::Bucket => bucket::ThroughBucket::FIGURES,
+            Self::GithubLimits => github_limits::GithubLimits::FIGURES,
+            Self::History => history::LongHistory::FIGURES,
+            Self::FleetSteps => fleet::OnFleet::<fleet::Steps>::FIGURES,
+            Self::FleetCreates => fleet::OnFleet::<fleet::Creates>::FIGURES,
+            Self::FleetFailover => fleet::OnFleet::<fleet::Failover>::FIGURES,
+            Self::FleetOutput => fleet::OnFleet::<fleet::Output>::FIGURES,
+            Self::FleetSoak => fleet::OnFleet::<fleet::Soak>::FIGURES,
         }
     }
 
@@ -197,6 +251,14 @@ impl Name {
             Self::MovePackagesContainerd => measure::<moves::Move<moves::Packages<true>>>(testbed, runs).await,
             Self::SnapshotGvisor => measure::<snapshot::UnderGvisor>(testbed, runs).await,
             Self::Switches => measure::<switches::Switches>(testbed, runs).await,
+            Self::Bucket => measure::<bucket::ThroughBucket>(testbed, runs).await,
+            Self::GithubLimits => measure::<github_limits::GithubLimits>(testbed, runs).await,
+            Self::History => measure::<history::LongHistory>(testbed, runs).await,
+            Self::FleetSteps => measure::<fleet::OnFleet<fleet::Steps>>(testbed, runs).await,
+            Self::FleetCreates => measure::<fleet::OnFleet<fleet::Creates>>(testbed, runs).await,
+            Self::FleetFailover => measure::<fleet::OnFleet<fleet::Failover>>(testbed, runs).await,
+            Self::FleetOutput => measure::<fleet::OnFleet<fleet::Output>>(testbed, runs).await,
+            Self::FleetSoak => measure::<fleet::OnFleet<fleet::Soak>>(testbed, runs).await,
         }
     }
 }
