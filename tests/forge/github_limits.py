@@ -11,13 +11,16 @@ CONCURRENT = 100
 # GitHub's documentation can be read as a limit per endpoint. This mock takes the stricter reading: one limit for all
 # endpoints together.
 POINTS_PER_MINUTE = 900
+# GitHub does not say which requests create content. This mock counts all that write a status, a check or a webhook.
+CONTENT = {"repos/create-commit-status", "checks/create", "checks/update", "repos/create-webhook"}
+CONTENT_PER_MINUTE, CONTENT_PER_HOUR = 80, 500
 
 
 class RateLimits:
     def __init__(self):
         self.lock, self.reset = threading.Lock(), int(time.time()) + 3600
         self.counted = self.not_modified = self.running = self.points_peak = 0
-        self.points = collections.deque()
+        self.points, self.created = collections.deque(), []
         # The time of the last request, by operation and path.
         self.last_asked = collections.defaultdict(dict)
 
@@ -42,7 +45,11 @@ class RateLimits:
     def count(self, operation, path, status):
         """The primary limit counts every response except 304, including errors. Returns the headers that report it."""
         with self.lock:
-            self.last_asked[operation][path] = time.monotonic()
+            self.last_asked[operation][path] = now = time.monotonic()
+            if operation in CONTENT and status < 300:
+                self.created.append(now)
+                assert sum(at > now - 60 for at in self.created) <= CONTENT_PER_MINUTE, "too much content in a minute"
+                assert len(self.created) <= CONTENT_PER_HOUR, "too much content in an hour"
             self.not_modified += status == 304
             self.counted += status != 304
             assert self.counted <= HOURLY, "the hourly limit is used up"

@@ -9,13 +9,14 @@ import threading
 import uuid
 from urllib.parse import urlsplit
 
-from tests.forge.github import GitHub, Handler, example
+from tests.forge.github import EXAMPLES, GitHub, Handler, example
 from tests.harness import CACHE
 
 from .workflows import ACTION, HOST
 
 ACTION_COMMIT = "a" * 40
 PROGRAM = CACHE / "github-runner.tar.gz"
+DELIVERIES = next(event["examples"] for event in EXAMPLES if event["name"] == "workflow_job")
 
 
 def encoded(value):
@@ -45,19 +46,22 @@ class GitHubActions(GitHub):
         self.changed = threading.Condition()
 
     def queue(self, script, is_on_main=True):
-        """Queues a run with one job, which has the same number."""
+        """Queues a run with one job, which has the same number. No later change of the job is delivered."""
         number = len(self.jobs) + 1
         job = {"id": number, "run_id": number, "labels": ["small"], "status": "queued", "conclusion": None}
         self.on_main += [f"{number:040}"] * is_on_main
+        job |= {"runner_id": None, "head_sha": f"{number:040}"}
         with self.changed:
-            self.jobs[number] = job | {"runner_id": None, "head_sha": f"{number:040}", "script": script}
+            self.jobs[number] = job | {"script": script}
             self.changed.notify_all()
-        assert self.deliver("workflow_job", {"action": "queued"}) in (200, 202)
+        published = next(it for it in DELIVERIES if it["action"] == "queued")
+        delivery = published | {"workflow_job": published["workflow_job"] | job}
+        assert self.deliver("workflow_job", delivery) in (200, 202)
         return self.jobs[number]
 
     def answer(self, operation, parts, query, body, token):
         def run_of(job):
-            return {"id": job["id"], "event": "push", "head_branch": "main", "head_sha": job["head_sha"]}
+            return {key: job[key] for key in ("id", "status", "head_sha")} | {"event": "push", "head_branch": "main"}
 
         def listed(key, entries):
             return 200, {key: [example(operation, 200)[key][0] | it for it in entries]}
@@ -125,6 +129,7 @@ class GitHubActions(GitHub):
                     "status": "completed",
                     "conclusion": "success" if body["conclusion"] == "succeeded" else "failure",
                 }
+                del self.runners[number]
         return {}
 
     def assign(self, number, url, is_busy):

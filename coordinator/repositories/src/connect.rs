@@ -154,8 +154,13 @@ impl Repositories {
         if kind == ForgeKind::Gitea && policy.gitea.is_none() {
             return Err(refused("the policy's `runners` has no `gitea`, the address of Gitea's runner program"));
         }
-        forge.runners_named("").await.map_err(cannot("list its runners, which needs an admin's token"))?;
-        forge.open_jobs().await.map(drop).map_err(cannot("list its jobs, which needs GitHub or Gitea 1.25"))
+        forge.runners_named("longshore").await.map_err(cannot("list its runners, which needs an admin's token"))?;
+        let listed = if kind == ForgeKind::Github {
+            forge.recent_runs().await.map(drop)
+        } else {
+            forge.open_jobs().await.map(drop)
+        };
+        listed.map_err(cannot("list its jobs, which needs GitHub or Gitea 1.25"))
     }
 
     /// Builds the repository's record from the request. `before` is its current record, if it is already connected.

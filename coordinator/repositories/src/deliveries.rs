@@ -118,7 +118,7 @@ impl RepositoryHook<'_> {
         if raw.event == JOB_EVENT.as_bytes()
             && let Some(hints) = self.repositories.job_hints.lock().get(self.repository)
         {
-            hints.notify_one();
+            hints.deliver(raw.body);
             return Ok(Receipt::Accepted);
         }
         let hint = match Hint::read(&String::from_utf8_lossy(raw.event), raw.body) {

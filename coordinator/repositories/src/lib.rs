@@ -8,6 +8,7 @@ pub mod forges;
 pub mod git;
 mod identity;
 mod job_caches;
+mod job_hints;
 mod reruns;
 mod views;
 
@@ -17,9 +18,9 @@ use std::sync::Arc;
 use longshore_documents::repositories::{Refusals, RepositoryConfig};
 use longshore_service::Service;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
 
 use self::forges::Budgets;
+pub use self::job_hints::{JobHints, JobNews};
 
 /// Connects repositories and queues their events. The API, the web UI and CI share one instance.
 pub struct Repositories {
@@ -29,7 +30,7 @@ pub struct Repositories {
     pub config: Option<Arc<RepositoryConfig>>,
     refusals: Refusals,
     forge_budgets: Budgets,
-    job_hints: Mutex<BTreeMap<String, Arc<Notify>>>,
+    job_hints: Mutex<BTreeMap<String, Arc<JobHints>>>,
     /// This lock is held while a repository's record is read, changed and saved, so that concurrent edits do not
     /// overwrite each other.
     repository_edits: tokio::sync::Mutex<()>,
@@ -48,9 +49,8 @@ impl Repositories {
         }
     }
 
-    /// Is notified when the Git host says that a job of the repository with this id has changed. Such a hint is not
-    /// stored, because a new leader lists the jobs anyway.
-    pub fn job_hints(&self, repository: &str) -> Arc<Notify> {
+    /// Gets the deliveries about the jobs of the repository with this id, for as long as the caller keeps the result.
+    pub fn job_hints(&self, repository: &str) -> Arc<JobHints> {
         let mut all = self.job_hints.lock();
         // Forget the repositories that nobody listens for any more.
         all.retain(|_, hints| Arc::strong_count(hints) > 1);

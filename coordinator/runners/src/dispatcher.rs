@@ -2,18 +2,19 @@
 //! so only the numbers for each `runs-on` count.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use longshore_documents::repositories::{RunnersViews, StoredRepositories, StoredRepository};
 use longshore_protocol::process::{wall_ms, watch};
+use longshore_protocol::runners::RunnerPolicy;
 use longshore_repositories::forges::{Forge, Job};
 use longshore_sandboxes::SandboxError;
 use longshore_storage::store::documents::Collection as _;
 use longshore_wire::repositories::ForgeKind;
 use longshore_wire::repositories::runners::{QueuedJob, RunnersView};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, OnceCell};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -21,17 +22,16 @@ use tokio_util::sync::CancellationToken;
 use crate::callers::Callers;
 use crate::error::{Result, RunnerError};
 use crate::fleet::{Fleet, backoff};
+use crate::listing::{Demand, Listing};
+use crate::open_runs::OpenRuns;
 use crate::profile::Profile;
 use crate::report::{self, Report};
 use crate::runner::{Record, Runner, Shared, Sighting, Stage};
+use crate::unclaimed::{Hold, Unclaimed};
 use crate::warm;
 
-/// The longest time between two lists of jobs, which is what a lost delivery can cost, and that time while jobs wait.
-const POLL_IDLE: Duration = Duration::from_mins(1);
-const POLL_BUSY: Duration = Duration::from_secs(2);
-
-/// The least time between two lists, for each request of a list. Hints often come in bursts.
-const GAP_PER_REQUEST: Duration = Duration::from_millis(200);
+/// The least time between two passes. Deliveries often come in bursts.
+const GAP: Duration = Duration::from_millis(200);
 
 /// How many runners for one `runs-on` wait in the fleet's queue.
 const AVAILABLE_MAX: usize = 64;
@@ -54,13 +54,14 @@ type RunsOn = Vec<String>;
 pub(crate) struct Dispatcher {
     shared: Arc<Shared>,
     stored: StoredRepository,
-    hints: Arc<Notify>,
+    /// The policy of the last pass.
+    policy: RunnerPolicy,
+    listing: Listing,
     runners: Vec<Running>,
     failures: BTreeMap<RunsOn, Failure>,
+    unclaimed: Unclaimed,
     callers: Callers,
     report: Report,
-    /// How many requests the last list took.
-    requests: u32,
     listed_at: Instant,
     /// The warm layers of the generations before this one have been deleted.
     cleared_generation: u64,
@@ -80,15 +81,22 @@ struct Failure {
 
 impl Dispatcher {
     pub(crate) fn new(fleet: &Arc<Fleet>, stored: StoredRepository) -> Result<Self> {
-        let forge = connect(fleet, &stored)?.into();
+        let shared = Arc::new(Shared {
+            fleet: Arc::clone(fleet),
+            forge: connect(fleet, &stored)?.into(),
+            sightings: BTreeMap::new().into(),
+            runs: OpenRuns::default().into(),
+            known_at: watch::Sender::new(Instant::now()),
+        });
         Ok(Self {
-            shared: Arc::new(Shared { fleet: Arc::clone(fleet), forge, sightings: BTreeMap::new().into() }),
-            hints: fleet.repositories.job_hints(&stored.repository.id),
+            listing: Listing::new(Arc::clone(&shared), fleet.repositories.job_hints(&stored.repository.id)),
+            shared,
+            policy: RunnerPolicy::default(),
             report: Report::new(&stored.repository),
             runners: Vec::new(),
             failures: BTreeMap::new(),
             callers: Callers::default(),
-            requests: 1,
+            unclaimed: Unclaimed::default(),
             listed_at: Instant::now(),
             cleared_generation: 0,
             stored,
@@ -101,21 +109,23 @@ impl Dispatcher {
         for record in inherited {
             self.spawn(record.profile.clone(), Some(record));
         }
+        let mut failing_since = None;
         while self.stored.repository.runners.is_some() || !self.runners.is_empty() {
-            if let Err(error) = self.pass().await {
+            let passed = self.pass().await;
+            failing_since = passed.is_err().then(|| failing_since.unwrap_or_else(Instant::now));
+            if let Err(error) = passed {
                 drop(self.report.save_problem(&service, error.to_string(), self.listed_at.elapsed()).await);
                 if self.listed_at.elapsed() > IDLE_MAX {
                     self.dismiss_available();
                 }
             }
-            let is_busy = !self.failures.is_empty() || self.runners.iter().any(|it| !it.runner.has_job());
-            let wanted =
-                if is_busy { POLL_BUSY } else { POLL_IDLE.min(Duration::from_millis(self.stored.repository.poll_ms)) };
-            let interval = self.shared.forge.lock().poll_interval(wanted, self.requests);
-            // Hints wait too if the rate limit has stretched the interval.
-            let gap = (GAP_PER_REQUEST * self.requests).mul_f64(interval.div_duration_f64(wanted)).min(interval);
+            let forge = Arc::clone(&self.shared.forge.lock());
+            let demand = self.demand();
+            let wait = self.listing.until_next_pass(&forge, &demand);
+            // Failed requests count against GitHub's rate limit too, so deliveries must not repeat them at once.
+            let gap = failing_since.filter(|_| demand.is_github).map_or(GAP, backoff);
             sleep(gap).await;
-            drop(timeout(interval.saturating_sub(gap), self.hints.notified()).await);
+            drop(timeout(wait.saturating_sub(gap), self.listing.hints.notified()).await);
         }
         drop(service.save(RunnersViews::delete(&self.stored.repository.id)).await);
     }
@@ -126,42 +136,71 @@ impl Dispatcher {
         let service = Arc::clone(&self.shared.fleet.service);
         let forge = Arc::clone(&self.shared.forge.lock());
         let policy = service.policy().await?.runners.unwrap_or_default();
+        if policy != self.policy {
+            // The change may be what the runners lacked.
+            self.unclaimed = Unclaimed::default();
+            self.policy = policy.clone();
+        }
         let mut takes_forks = forge.about_within(forge.idle_about_age()).await?.takes_forks();
-        let jobs = forge.open_jobs().await?;
+        let demand = self.demand();
+        let jobs = self.listing.jobs(&forge, &demand).await?;
         self.listed_at = Instant::now();
         self.tell_jobs(&jobs);
         let (mut queues, has_news) = self.take_in(&jobs);
         let is_gitea = self.stored.repository.forge == ForgeKind::Gitea;
         let turn = if is_gitea { self.callers.assign(&forge, &policy, &mut queues).await } else { None };
         self.failures.retain(|runs_on, _| queues.contains_key(runs_on));
-        if has_news {
+        if has_news && (is_gitea || !takes_forks) {
             // The new job may be that of the first fork.
-            takes_forks = forge.about().await?.takes_forks();
+            takes_forks = forge.shared_about().await?.takes_forks();
         }
         let generation = self.warm_generation().await?;
-        let mut view = RunnersView { takes_forks, ..RunnersView::default() };
+        let mut view = RunnersView { takes_forks, problem: Listing::problem(&forge), ..RunnersView::default() };
         let mut served = Vec::new();
         for (runs_on, queue) in queues {
             let profile = Profile::of(&policy, &self.stored.repository, takes_forks, generation, &runs_on);
             let allowed = turn.as_ref().map_or(usize::MAX, |it| if it.runs_on == runs_on { it.runners_max } else { 0 });
-            let stages = self.balance(&runs_on, profile.as_ref().filter(|_| allowed > 0), queue.len().min(allowed));
+            let holds = self.unclaimed.holds(&queue);
+            let wanted = holds.iter().filter(|hold| hold.is_none()).count();
+            if wanted == 0 && !queue.is_empty() {
+                self.failures.remove(&runs_on);
+            }
+            let stages = self.balance(&runs_on, profile.as_ref().filter(|_| allowed > 0), &queue, wanted.min(allowed));
             let failure = self.failures.get(&runs_on).map(|it| it.reason.as_str());
-            for (position, job) in queue.into_iter().enumerate() {
+            let mut position = 0;
+            for (job, hold) in queue.into_iter().zip(holds) {
                 let job = report::summary(job, self.shared.sightings.lock()[&job.id].first_ms);
-                served.extend(profile.as_ref().map(|_| job.queued_at_ms));
-                let reason = match &profile {
-                    Some(_) if position >= allowed => {
+                if profile.is_some() && hold != Some(Hold::GivenUp) {
+                    served.push(job.queued_at_ms);
+                }
+                let reason = match (&profile, hold) {
+                    (None, _) => report::no_label(&policy, &runs_on),
+                    (Some(_), Some(hold)) => report::held(hold),
+                    (Some(_), None) if position >= allowed => {
                         "a reusable workflow for another label must start first".to_owned()
                     }
-                    Some(profile) => report::reason(profile, stages.get(position).copied(), failure),
-                    None => report::no_label(&policy, &runs_on),
+                    (Some(profile), None) => report::reason(profile, stages.get(position).copied(), failure),
                 };
+                position += usize::from(hold.is_none());
                 view.queued.push(QueuedJob { job, reason });
             }
         }
         view.busy = self.runners.iter().filter(|it| it.runner.has_job()).count();
         self.report.set_gauges(&served);
         self.report.save(&service, view).await
+    }
+
+    fn demand(&self) -> Demand {
+        let all = || self.runners.iter().map(|it| &it.runner);
+        let without_job = || all().filter(|runner| !runner.has_job());
+        let id = |stage| if let Stage::Listening { id, .. } = stage { Some(id) } else { None };
+        Demand {
+            is_github: self.stored.repository.forge == ForgeKind::Github,
+            poll: Duration::from_millis(self.stored.repository.poll_ms),
+            is_busy: !self.failures.is_empty() || without_job().next().is_some(),
+            has_idle_runner: without_job().any(|runner| runner.stage().idle_at(Instant::now()) > Some(OVERLOOKED)),
+            runners: all().filter_map(|runner| id(runner.stage())).collect(),
+        }
     }
 
     /// Follows a change of the repository's settings or credentials.
@@ -172,6 +211,7 @@ impl Dispatcher {
                 *self.shared.forge.lock() = connect(&self.shared.fleet, &stored)?;
                 self.stored = stored;
                 self.failures.clear();
+                self.unclaimed = Unclaimed::default();
             }
             None => self.stored.repository.runners = None,
         }
@@ -209,10 +249,6 @@ impl Dispatcher {
 
     /// Returns the queue of each `runs-on` that has jobs or runners, and whether a job is new.
     fn take_in<'a>(&mut self, jobs: &'a [Job]) -> (BTreeMap<RunsOn, Vec<&'a Job>>, bool) {
-        if self.stored.repository.forge == ForgeKind::Github {
-            let runs: BTreeSet<_> = jobs.iter().map(|job| job.run_id).collect();
-            self.requests = u32::try_from(runs.len() + 4).unwrap_or(u32::MAX);
-        }
         let mut queues: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for Running { runner, .. } in self.runners.iter().filter(|it| !it.runner.has_job()) {
             queues.entry(runner.profile.runs_on.clone()).or_default();
@@ -226,23 +262,29 @@ impl Dispatcher {
         }
         let has_news = sightings.len() > known;
         sightings.retain(|_, it| now < it.last_ms + SIGHTING_MS);
+        self.unclaimed.update(jobs, |job| sightings.contains_key(&job));
         (queues, has_news)
     }
 
-    /// Starts and dismisses runners. Returns the stages of those that stay, the most advanced first.
-    fn balance(&mut self, runs_on: &RunsOn, profile: Option<&Profile>, queued: usize) -> Vec<Stage> {
+    /// Starts and dismisses runners for `queued` jobs of the queue. Returns the stages of those that stay, the most
+    /// advanced first.
+    fn balance(&mut self, runs_on: &RunsOn, profile: Option<&Profile>, queue: &[&Job], queued: usize) -> Vec<Stage> {
+        // A runner may have taken a job since then.
+        let known_at = *self.shared.known_at.borrow();
         let own =
             self.runners.iter().map(|it| &it.runner).filter(|it| it.profile.runs_on == *runs_on && it.is_available());
         let mut own: Vec<_> = own.map(|runner| (runner.stage(), Arc::clone(runner))).collect();
         own.sort_by_key(|(stage, _)| Reverse(*stage));
-        let is_overlooked = queued > 0 && own.iter().any(|(stage, _)| stage.idle() > Some(OVERLOOKED));
+        let is_overlooked = queued > 0 && own.iter().any(|(stage, _)| stage.idle_at(known_at) > Some(OVERLOOKED));
         let wanted = queued + usize::from(is_overlooked && self.stored.repository.forge == ForgeKind::Gitea);
         let mut stages = Vec::new();
         for (stage, runner) in own {
             let is_surplus = stages.len() >= wanted;
-            let is_over =
-                stage.idle().map_or(is_surplus, |idle| idle > if is_surplus { SURPLUS_MAX } else { IDLE_MAX });
-            if is_over && !is_surplus {
+            let is_over = stage
+                .idle_at(known_at)
+                .map_or(is_surplus, |idle| idle > if is_surplus { SURPLUS_MAX } else { IDLE_MAX });
+            if let Some(since) = stage.listening_since().filter(|_| is_over && !is_surplus) {
+                self.unclaimed.miss(queue, since);
                 self.fail(runs_on, "it has taken no job; its run shows the hosts that it could not reach".to_owned());
             }
             if is_over || Some(&runner.profile) != profile {
@@ -274,11 +316,12 @@ impl Dispatcher {
             profile,
             stage: stage.into(),
             job: watch::Sender::new(None),
+            run: OnceCell::new(),
             job_unlisted: Notify::new(),
             unwanted: CancellationToken::new(),
         });
         let own = Arc::clone(&runner);
-        let hints = Arc::clone(&self.hints);
+        let hints = Arc::clone(&self.listing.hints);
         let task = self.shared.fleet.term.spawn(async move {
             let ended = if let Some(record) = inherited {
                 Box::pin(own.follow(record)).await

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::command::TAG;
 use crate::error::{Result, RunnerError};
-use crate::fleet::{PAUSE, retrying, script};
+use crate::fleet::{backoff, retrying, script};
 use crate::runner::{Record, Records, Runner, Stage};
 use crate::{cache, report, warm};
 
@@ -29,8 +29,11 @@ const OUTAGE_MAX: Duration = Duration::from_mins(10);
 /// How long the Git host may take to show the result that a runner has sent, and the program to end after that.
 const RESULT_LAG: Duration = Duration::from_secs(20);
 
-/// How often to check that a job is still open.
-const JOB_CHECK: Duration = Duration::from_mins(1);
+/// How often the removal of an unwanted runner is tried.
+const RETIRE_PAUSE: Duration = Duration::from_mins(1);
+
+/// The same for a dead runner, which GitHub believes to be busy for some minutes. A lost host leaves many of them.
+const BUSY_PAUSE: Duration = Duration::from_mins(5);
 
 /// GitHub removes an ephemeral runner itself after a day.
 const REMOVAL_MAX: Duration = Duration::from_hours(24);
@@ -67,7 +70,12 @@ impl Runner {
             retrying(Duration::MAX, || async { Ok(fleet.sandboxes.conclude(sandbox, code).await?) }).await?;
         }
         cache::remove_uploads(fleet, &record.sandbox).await;
-        if let Err(error) = retrying(REMOVAL_MAX, || self.unregister(&record)).await {
+        // GitHub removes an ephemeral runner itself when it has the result of the runner's job.
+        let has_result =
+            matches!(exit_code, Ok(Some(_))) && self.job.borrow().as_ref().is_some_and(|job| job.conclusion.is_some());
+        if !(self.profile.is_github() && has_result)
+            && let Err(error) = retrying(REMOVAL_MAX, || self.unregister(&record)).await
+        {
             tracing::warn!(%error, runner = record.name(), "cannot remove a runner from its Git host");
         }
         fleet.service.save(Records::delete(&record.sandbox)).await?;
@@ -110,7 +118,7 @@ impl Runner {
     async fn keep(&self, sandbox: &Arc<Sandbox>, record: &Record, job: &Job) -> Result<()> {
         let run = self.describe(record, job).await?;
         let has_passed = job.conclusion.as_deref() == Some("success");
-        if self.profile.is_warm && has_passed && self.forge().is_push_to_default(&run).await? {
+        if self.profile.is_warm && has_passed && self.forge().is_push_to_default(run).await? {
             warm::renew(&self.shared.fleet, &self.profile, sandbox).await?;
         }
         Ok(())
@@ -134,14 +142,16 @@ impl Runner {
                 sleep(ASSIGNMENT_LAG).await;
             }
             let forge = self.forge();
-            let is_idle = forge.open_jobs().await.is_ok_and(|jobs| jobs.iter().all(|job| job.runner_id != Some(id)));
+            // GitHub refuses to remove a runner that has a job.
+            let is_idle = self.profile.is_github()
+                || forge.open_jobs().await.is_ok_and(|jobs| jobs.iter().all(|job| job.runner_id != Some(id)));
             let removal = if is_idle { forge.remove_runner(id).await.ok() } else { None };
             self.signal_gitea_runner(sandbox, SIGCONT).await;
             if let Some(has_existed) = removal {
                 // The Git host removes a runner itself when its job has ended or was cancelled.
                 return sleep(if has_existed { Duration::ZERO } else { RESULT_LAG }).await;
             }
-            sleep(JOB_CHECK).await;
+            sleep(RETIRE_PAUSE).await;
         }
         pending::<()>().await;
     }
@@ -161,8 +171,12 @@ impl Runner {
         drop(self.describe(record, &job).await);
         let is_over = |job: Option<Job>| job.is_none_or(|job| job.conclusion.is_some());
         loop {
-            drop(timeout(JOB_CHECK, self.job_unlisted.notified()).await);
-            let Ok(now) = self.read_again(&job, id).await else { continue };
+            // The dispatcher watches all jobs at once, and repeats this signal in each pass.
+            self.job_unlisted.notified().await;
+            let Ok(now) = retrying(OUTAGE_MAX, || self.read_again(&job, id)).await else {
+                sleep(RESULT_LAG).await;
+                continue;
+            };
             // At a cancel Gitea removes an ephemeral runner, which therefore never hears of it.
             if now.as_ref().is_some_and(|job| job.conclusion.as_deref() == Some("cancelled")) {
                 drop(self.shared.fleet.run(sandbox, script("touch /opt/longshore/cancelled", &[])).await);
@@ -185,7 +199,7 @@ impl Runner {
         let mut job = self.find_job(record, id).await?;
         let since = Instant::now();
         while let Some(open) = job.as_ref().filter(|job| job.conclusion.is_none() && since.elapsed() < RESULT_LAG) {
-            sleep(PAUSE).await;
+            sleep(backoff(since)).await;
             job = self.read_again(open, id).await?;
         }
         Ok(job)
@@ -193,9 +207,14 @@ impl Runner {
 
     /// A short job may have come and gone between two lists.
     async fn find_job(&self, record: &Record, id: u64) -> Result<Option<Job>> {
-        let known = self.job.borrow().clone();
+        let mut known = self.job.borrow().clone();
+        if known.is_none() && self.profile.is_github() {
+            known = self.await_listing(id).await?;
+        }
         if let Some(job) = known {
             return self.read_again(&job, id).await;
+        } else if self.profile.is_github() {
+            return Ok(None);
         }
         let sighted: BTreeSet<_> = self
             .shared
@@ -212,9 +231,23 @@ impl Runner {
         self.job_in(recent, id).await
     }
 
+    /// Waits until the dispatcher has seen the runner's job, or would have seen it. If each runner searched the runs on
+    /// GitHub itself, the requests would grow with the square of their number.
+    async fn await_listing(&self, id: u64) -> Result<Option<Job>> {
+        let mut known_at = self.shared.known_at.subscribe();
+        let ended_at = Instant::now();
+        let job = || self.shared.runs.lock().job_of(id);
+        let is_known = timeout(OUTAGE_MAX, known_at.wait_for(|at| *at > ended_at || job().is_some())).await.is_ok();
+        if is_known { Ok(job()) } else { Err(ForgeError::Unavailable("its jobs cannot be listed".to_owned()).into()) }
+    }
+
     /// `None` if the job was started again, and so is no longer this runner's.
     async fn read_again(&self, job: &Job, id: u64) -> Result<Option<Job>> {
-        Ok(Some(self.forge().job(job.id).await?).filter(|job| job.runner_id == Some(id)))
+        let job = self.forge().job(job.id).await?;
+        if self.profile.is_github() {
+            self.shared.runs.lock().read_job(job.clone());
+        }
+        Ok(Some(job).filter(|job| job.runner_id == Some(id)))
     }
 
     async fn job_in(&self, runs: impl IntoIterator<Item = u64>, id: u64) -> Result<Option<Job>> {
@@ -227,9 +260,13 @@ impl Runner {
     }
 
     /// Saves what the run's page shows, once.
-    async fn describe(&self, record: &Record, job: &Job) -> Result<WorkflowRun> {
+    async fn describe(&self, record: &Record, job: &Job) -> Result<&WorkflowRun> {
         let service = &self.shared.fleet.service;
-        let run = self.forge().run_of(job).await?;
+        let read = || async {
+            let listed = self.shared.runs.lock().details(job.run_id);
+            if let Some(run) = listed { Ok(run) } else { self.forge().run_of(job).await }
+        };
+        let run = self.run.get_or_try_init(read).await?;
         if service.store.get::<TakenJobs>(record.run).await?.is_some() {
             return Ok(run);
         }
@@ -254,8 +291,12 @@ impl Runner {
         let ids = if let Some(id) = record.id { vec![id] } else { forge.runners_named(&record.name()).await? };
         for id in ids {
             match forge.remove_runner(id).await {
-                // GitHub believes for some minutes that a dead runner is busy.
-                Err(ForgeError::Rejected(reason)) => return Err(ForgeError::Failed(reason).into()),
+                Err(ForgeError::Rejected(reason)) => {
+                    if self.profile.is_github() {
+                        sleep(BUSY_PAUSE.max(forge.poll_pause())).await;
+                    }
+                    return Err(ForgeError::Failed(reason).into());
+                }
                 removed => _ = removed?,
             }
         }

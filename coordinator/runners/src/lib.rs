@@ -11,6 +11,8 @@
 //! |---|---|
 //! | `tasks` | gives each repository a dispatcher, and takes over the previous leader's runners |
 //! | `dispatcher`, `report` | keep one runner ready for each queued job; say why jobs wait |
+//! | `listing`, `open_runs` | learn which jobs there are, within GitHub's rate limits |
+//! | `unclaimed` | stops starting runners for a job that the Git host gives to none |
 //! | `callers` | finds the label of a job on Gitea that calls a reusable workflow |
 //! | `start`, `follow` | start a runner; wait for its job, and clean up after it |
 //! | `layers`, `program`, `warm` | store snapshots; put the runner program and the warm directories into them |
@@ -26,6 +28,10 @@ mod error;
 mod fleet;
 mod follow;
 mod layers;
+mod listing;
+mod open_runs;
+#[cfg(test)]
+mod open_runs_tests;
 mod profile;
 mod program;
 mod report;
@@ -34,6 +40,7 @@ mod start;
 #[cfg(test)]
 mod stored_tests;
 mod tasks;
+mod unclaimed;
 mod warm;
 
 pub use self::tasks::run;

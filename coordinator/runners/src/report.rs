@@ -12,6 +12,7 @@ use longshore_wire::repositories::runners::{JobSummary, RunnersView};
 use crate::error::Result;
 use crate::profile::Profile;
 use crate::runner::Stage;
+use crate::unclaimed::Hold;
 
 const QUEUED_MAX: usize = 100;
 
@@ -71,6 +72,14 @@ pub(crate) fn summary(job: &Job, queued_at_ms: u64) -> JobSummary {
 pub(crate) fn no_label(policy: &RunnerPolicy, runs_on: &[String]) -> String {
     let known: Vec<_> = policy.labels.keys().map(String::as_str).collect();
     format!("no label matches `runs-on: [{}]`; the policy has [{}]", runs_on.join(", "), known.join(", "))
+}
+
+pub(crate) fn held(hold: Hold) -> String {
+    let next = match hold {
+        Hold::Paused => "another one is tried later",
+        Hold::GivenUp => "no more are started for it",
+    };
+    format!("the Git host has not given it to the runners that waited for it; {next}")
 }
 
 /// `stage` is that of the runner that would be the job's.

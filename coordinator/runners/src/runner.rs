@@ -6,15 +6,16 @@ use std::time::Duration;
 
 use longshore_protocol::RunId;
 use longshore_protocol::process::watch;
-use longshore_repositories::forges::{Forge, Job};
+use longshore_repositories::forges::{Forge, Job, WorkflowRun};
 use longshore_storage::store::documents::{Kind, StringKeyed};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, OnceCell};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::fleet::Fleet;
+use crate::open_runs::OpenRuns;
 use crate::profile::Profile;
 
 /// INVARIANT: saved before the runner is registered, and deleted after its registration and its sandbox are gone.
@@ -61,9 +62,14 @@ pub(crate) enum Stage {
 }
 
 impl Stage {
-    /// How long the program has been running.
-    pub(crate) fn idle(self) -> Option<Duration> {
-        if let Self::Listening { since, .. } = self { Some(since.elapsed()) } else { None }
+    /// Since when the program has been running.
+    pub(crate) fn listening_since(self) -> Option<Instant> {
+        if let Self::Listening { since, .. } = self { Some(since) } else { None }
+    }
+
+    /// How long the program had been running at that time.
+    pub(crate) fn idle_at(self, time: Instant) -> Option<Duration> {
+        self.listening_since().map(|since| time.saturating_duration_since(since))
     }
 }
 
@@ -82,6 +88,11 @@ pub(crate) struct Shared {
     pub(crate) forge: Mutex<Arc<Forge>>,
     /// The jobs that are open or were queued lately, by their ids.
     pub(crate) sightings: Mutex<BTreeMap<u64, Sighting>>,
+    /// Stays empty on Gitea.
+    pub(crate) runs: Mutex<OpenRuns>,
+    /// The dispatcher has seen each job that a runner took before this time. It sends the time in each pass, and polls
+    /// sooner while there is a receiver.
+    pub(crate) known_at: watch::Sender<Instant>,
 }
 
 pub(crate) struct Runner {
@@ -90,7 +101,9 @@ pub(crate) struct Runner {
     pub(crate) stage: Mutex<Stage>,
     /// The job that the Git host lists with this runner.
     pub(crate) job: watch::Sender<Option<Job>>,
-    /// Signals that this job was missing from a list of the open ones.
+    /// The workflow run of that job, once it is needed.
+    pub(crate) run: OnceCell<WorkflowRun>,
+    /// Signals that the job has ended or was missing from a list of the open ones.
     pub(crate) job_unlisted: Notify,
     /// Tells the runner to end, unless it has a job.
     pub(crate) unwanted: CancellationToken,

@@ -10,6 +10,8 @@
 //! * [`server`] records each [`message`], and gives it to the newest route that a test has added for it.
 //! * Without such a route, [`api`] answers from the state of a [`hosted`] repository, and [`smart_http`] serves git.
 //! * [`git`] writes commits into a bare repository, which is also useful without a server.
+//! * [`limits`] enforces GitHub's rate limits, and [`workflows`] runs many jobs of GitHub Actions by itself.
+//! * [`scripts`] plays the scripts that put a runner program into an image.
 //! * [`credentials`] signs webhook deliveries, and makes the key of a GitHub App.
 //!
 //! The fake accepts every token. Whether we agree with the real hosts is tested in `tests/forge`.
@@ -18,12 +20,18 @@ mod api;
 mod credentials;
 mod git;
 mod hosted;
+mod limits;
 mod message;
+mod scripts;
 mod server;
 mod smart_http;
+mod workflows;
 
 pub use self::credentials::{INSTALLATION_TOKEN, app_key, sha256, signature};
 pub use self::git::{Change, GitRepository};
 pub use self::hosted::{Hosted, HostedState};
+pub use self::limits::{RateLimits, Usage};
 pub use self::message::{Reply, Request};
+pub use self::scripts::{Scripts, ScriptsState};
 pub use self::server::{Dialect, FakeForge};
+pub use self::workflows::{Progress, Workflows};

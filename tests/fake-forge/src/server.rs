@@ -1,6 +1,6 @@
 //! The HTTP server, with the routes that tests add and the record of all requests.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use axum::Router;
 use axum::body::{Body, Bytes};
@@ -15,6 +15,7 @@ use tokio::task::JoinHandle;
 
 use crate::git::GitRepository;
 use crate::hosted::Hosted;
+use crate::limits::RateLimits;
 use crate::message::{Reply, Request};
 use crate::{api, smart_http};
 
@@ -43,6 +44,7 @@ pub(crate) struct Host {
     pub(crate) repositories: Mutex<Vec<Hosted>>,
     routes: Mutex<Vec<(String, Handler)>>,
     requests: Mutex<Vec<Request>>,
+    limits: OnceLock<Arc<RateLimits>>,
 }
 
 impl FakeForge {
@@ -50,8 +52,13 @@ impl FakeForge {
     pub async fn start(dialect: Dialect) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
         let root = format!("http://{}", listener.local_addr().expect("the socket is bound"));
-        let host =
-            Host { dialect, repositories: Mutex::default(), routes: Mutex::default(), requests: Mutex::default() };
+        let host = Host {
+            dialect,
+            repositories: Mutex::default(),
+            routes: Mutex::default(),
+            requests: Mutex::default(),
+            limits: OnceLock::new(),
+        };
         let host = Arc::new(host);
         let router = Router::new().fallback(serve).with_state(Arc::clone(&host));
         let server = tokio::spawn(async { axum::serve(listener, router).await.expect("the server runs") });
@@ -66,6 +73,12 @@ impl FakeForge {
             Hosted::new(id, self.root.clone(), name, GitRepository::create(&self.dir.path().join(id.to_string())));
         all.push(hosted.clone());
         hosted
+    }
+
+    /// From now on, the API has GitHub's rate limits and answers conditional requests. The limits' clock runs `speed`
+    /// times as fast as tokio's.
+    pub fn enforce_rate_limits(&self, speed: u32) -> Arc<RateLimits> {
+        Arc::clone(self.host.limits.get_or_init(|| Arc::new(RateLimits::new(speed))))
     }
 
     /// Adds a route, which takes precedence over earlier routes and over the fake's own answers.
@@ -134,7 +147,12 @@ async fn serve(State(host): State<Arc<Host>>, parts: Parts, body: Bytes) -> Resp
         headers: headers.collect(),
         body: body.to_vec(),
     };
-    let reply = tokio::task::spawn_blocking(move || host.reply_to(&request)).await.unwrap_or(Reply::status(500));
+    let is_api = parts.uri.path().starts_with(prefix);
+    let answer = move || match host.limits.get().filter(|_| is_api) {
+        Some(limits) => limits.apply(&request, || host.reply_to(&request)),
+        None => host.reply_to(&request),
+    };
+    let reply = tokio::task::spawn_blocking(answer).await.unwrap_or(Reply::status(500));
     let mut response = Response::builder().status(reply.status);
     for (name, value) in reply.headers {
         response = response.header(name, value);

@@ -197,6 +197,9 @@ impl Upstream for Connected<'_> {
     }
 
     fn poll_interval(&self, wanted: Duration, requests: u32) -> Duration {
-        self.connection.forge.as_ref().map_or(wanted, |forge| forge.poll_interval(wanted, requests))
+        self.connection
+            .forge
+            .as_ref()
+            .map_or(wanted, |forge| forge.poll_interval(wanted, requests).max(forge.poll_pause()))
     }
 }

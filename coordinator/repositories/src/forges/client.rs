@@ -1,30 +1,25 @@
 //! Requests to a Git host, and what their failures mean.
 
-use std::any::Any;
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use longshore_protocol::http;
-use longshore_protocol::process::wall_ms;
 use longshore_protocol::secret::SecretValue;
 use parking_lot::Mutex;
-use reqwest::header::{ETAG, HeaderMap, HeaderValue, IF_NONE_MATCH, LOCATION};
+use reqwest::header::{ETAG, HeaderMap, IF_NONE_MATCH, LOCATION};
 use reqwest::{Method, RequestBuilder, StatusCode, Url};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::budget::Budget;
+use super::budget::{Budget, Purpose};
 use super::dialect::Dialect;
 use super::error::ForgeError;
+use super::quota::{Quota, demanded_wait};
+use super::responses::{Kept, Responses};
 use super::text::cut;
 
 /// The redirect limit. A repository whose owner and name have both changed needs two redirects.
 const REDIRECTS_MAX: usize = 3;
-
-/// The number of responses that are cached for conditional requests. This is enough for all pages of one paginated
-/// list, and for the jobs of hundreds of open runs.
-const KEPT_MAX: usize = 1024;
 
 /// What GitHub's secondary rate limit charges for a request that changes something. Any other costs one point.
 const WRITE_POINTS: u32 = 5;
@@ -39,11 +34,6 @@ const ANSWER_MAX: Duration = Duration::from_secs(30);
 /// The size limit for a response. A page of 100 pull requests takes 3 MB.
 const ANSWER_BYTES_MAX: usize = 32 << 20;
 
-/// How long to pause when rate-limited. GitHub asks for a minute if the response gives no time, and its limits reset
-/// after an hour at most.
-const LIMITED_DEFAULT: Duration = Duration::from_mins(1);
-const LIMITED_MAX: Duration = Duration::from_hours(1);
-
 /// A response that can be cached, and reused when the Git host responds with 304 Not Modified.
 pub(super) trait Reusable: DeserializeOwned + Clone + Send + Sync + 'static {}
 
@@ -54,13 +44,7 @@ pub(super) struct Client {
     pub(super) dialect: &'static Dialect,
     pub(super) budget: Arc<Budget>,
     api: String,
-    /// The cached responses by path. They are stored parsed, because we need only a small part of each.
-    kept: Mutex<HashMap<String, Arc<Kept>>>,
-}
-
-struct Kept {
-    etag: HeaderValue,
-    value: Box<dyn Any + Send + Sync>,
+    kept: Mutex<Responses>,
 }
 
 struct Response {
@@ -86,24 +70,38 @@ impl Client {
         token: &SecretValue,
         body: Option<Value>,
     ) -> Result<T, ForgeError> {
-        self.send(body.iter().fold(self.request(method, path, token), RequestBuilder::json)).await
+        self.call_for(Purpose::Work, method, path, token, body).await
+    }
+
+    /// Like [`call`](Self::call), for a request with another purpose.
+    pub(super) async fn call_for<T: DeserializeOwned>(
+        &self,
+        purpose: Purpose,
+        method: Method,
+        path: &str,
+        token: &SecretValue,
+        body: Option<Value>,
+    ) -> Result<T, ForgeError> {
+        let request = body.iter().fold(self.request(method, path, token), RequestBuilder::json);
+        self.exchange(purpose, request).await?.parse()
     }
 
     /// Sends a conditional GET request. If the cached response is still valid, the request does not count against
     /// GitHub's hourly limit. Follows redirects within the API, so the caller must check which repository responded.
     pub(super) async fn get_conditionally<T: Reusable>(
         &self,
+        purpose: Purpose,
         path: &str,
         token: &SecretValue,
     ) -> Result<T, ForgeError> {
         let mut path = path.to_owned();
         for _ in 0..=REDIRECTS_MAX {
-            let kept = self.kept.lock().get(&path).cloned();
+            let kept = self.kept.lock().get(&path);
             let mut request = self.request(Method::GET, &path, token);
             if let Some(kept) = &kept {
                 request = request.header(IF_NONE_MATCH, &kept.etag);
             }
-            let response = self.exchange(request).await?;
+            let response = self.exchange(purpose, request).await?;
             if response.status == StatusCode::NOT_MODIFIED {
                 let value = kept.and_then(|kept| kept.value.downcast_ref::<T>().cloned());
                 return value.ok_or_else(|| {
@@ -114,13 +112,9 @@ impl Client {
                 path = target;
                 continue;
             }
-            let value: T = self.parse(&response)?;
+            let value: T = response.parse()?;
             if let Some(etag) = response.headers.get(ETAG) {
-                let mut kept = self.kept.lock();
-                if kept.len() >= KEPT_MAX {
-                    kept.clear();
-                }
-                kept.insert(path, Arc::new(Kept { etag: etag.clone(), value: Box::new(value.clone()) }));
+                self.kept.lock().insert(path, Arc::new(Kept { etag: etag.clone(), value: Box::new(value.clone()) }));
             }
             return Ok(value);
         }
@@ -130,6 +124,7 @@ impl Client {
     /// Reads all pages of a list, by conditional requests. `path` ends with `?` or `&`.
     pub(super) async fn pages<P: Reusable + Into<Vec<T>>, T>(
         &self,
+        purpose: Purpose,
         path: &str,
         token: &SecretValue,
     ) -> Result<Vec<T>, ForgeError> {
@@ -137,7 +132,8 @@ impl Client {
         let mut full_page = self.dialect.full_page_min;
         let mut all = Vec::new();
         for page in 1..=PAGES_MAX {
-            let entries: Vec<T> = self.get_conditionally::<P>(&format!("{first}&page={page}"), token).await?.into();
+            let entries: Vec<T> =
+                self.get_conditionally::<P>(purpose, &format!("{first}&page={page}"), token).await?.into();
             let count = entries.len();
             all.extend(entries);
             if count < full_page {
@@ -149,7 +145,7 @@ impl Client {
     }
 
     pub(super) async fn send<T: DeserializeOwned>(&self, request: RequestBuilder) -> Result<T, ForgeError> {
-        self.parse(&self.exchange(request).await?)
+        self.exchange(Purpose::Work, request).await?.parse()
     }
 
     fn request(&self, method: Method, path: &str, token: &SecretValue) -> RequestBuilder {
@@ -157,11 +153,11 @@ impl Client {
         self.dialect.headers.iter().fold(request, |request, (name, value)| request.header(*name, *value))
     }
 
-    async fn exchange(&self, request: RequestBuilder) -> Result<Response, ForgeError> {
+    async fn exchange(&self, purpose: Purpose, request: RequestBuilder) -> Result<Response, ForgeError> {
         let unavailable = |error: reqwest::Error| ForgeError::Unavailable(http::first_cause(&error.without_url()));
         let request = request.build().map_err(unavailable)?;
         let points = if request.method().is_safe() { 1 } else { WRITE_POINTS };
-        let _permit = self.budget.spend(points, self.dialect.points_per_minute).await?;
+        let _permit = self.budget.spend(purpose, points, self.dialect.points_per_minute).await?;
         let mut answer = self.http.execute(request).await.map_err(unavailable)?;
         let mut body = Vec::new();
         while let Some(piece) = answer.chunk().await.map_err(unavailable)? {
@@ -170,19 +166,12 @@ impl Client {
                 return Err(ForgeError::Unreadable(format!("it has more than {ANSWER_BYTES_MAX} bytes")));
             }
         }
-        Ok(Response { status: answer.status(), headers: answer.headers().clone(), body })
-    }
-
-    fn parse<T: DeserializeOwned>(&self, Response { status, headers, body }: &Response) -> Result<T, ForgeError> {
-        if status.is_success() {
-            let json = if body.is_empty() { b"null" } else { &body[..] };
-            return serde_json::from_slice(json).map_err(|error| ForgeError::Unreadable(error.to_string()));
+        let response = Response { status: answer.status(), headers: answer.headers().clone(), body };
+        if response.is_rate_limit() {
+            return Err(ForgeError::Limited(self.budget.refused(purpose, demanded_wait(&response.headers))));
         }
-        let error = failure(*status, headers, body);
-        if let ForgeError::Limited(wait) = error {
-            self.budget.pause(wait);
-        }
-        Err(error)
+        self.budget.accepted(purpose, Quota::read(&response.headers), response.status != StatusCode::NOT_MODIFIED);
+        Ok(response)
     }
 
     /// Returns the path to which a response redirects. Returns `None` for a target outside the API's base URL, so that
@@ -194,22 +183,35 @@ impl Client {
     }
 }
 
-fn failure(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> ForgeError {
-    let json: Value = serde_json::from_slice(body).unwrap_or_default();
-    let message = json["message"].as_str().or(json["error_description"].as_str()).or(status.canonical_reason());
-    let said = format!("{} {}", status.as_u16(), cut(message.unwrap_or_default(), 200));
-    let number = |name| headers.get(name)?.to_str().ok()?.parse::<u64>().ok();
-    let reset = number("x-ratelimit-reset").filter(|_| number("x-ratelimit-remaining") == Some(0));
-    let secs = number("retry-after").or(reset.map(|at| at.saturating_sub(wall_ms() / 1000)));
-    let wait = secs.map_or(LIMITED_DEFAULT, |secs| Duration::from_secs(secs.max(1)).min(LIMITED_MAX));
-    match status.as_u16() {
-        403 if secs.is_some() || said.contains("rate limit") => ForgeError::Limited(wait),
-        429 => ForgeError::Limited(wait),
-        401 | 403 => ForgeError::Denied(said),
-        // Treat a redirect as "not found", because it means that the repository no longer has this name.
-        300..=399 | 404 => ForgeError::NotFound,
-        400 | 405 | 410 | 422 => ForgeError::Rejected(said),
-        408 | 502..=504 => ForgeError::Unavailable(said),
-        _ => ForgeError::Failed(said),
+impl Response {
+    fn parse<T: DeserializeOwned>(&self) -> Result<T, ForgeError> {
+        if self.status.is_success() {
+            let json = if self.body.is_empty() { b"null" } else { &self.body[..] };
+            return serde_json::from_slice(json).map_err(|error| ForgeError::Unreadable(error.to_string()));
+        }
+        let said = self.message();
+        Err(match self.status.as_u16() {
+            401 | 403 => ForgeError::Denied(said),
+            // Treat a redirect as "not found", because it means that the repository no longer has this name.
+            300..=399 | 404 => ForgeError::NotFound,
+            400 | 405 | 410 | 422 => ForgeError::Rejected(said),
+            408 | 502..=504 => ForgeError::Unavailable(said),
+            _ => ForgeError::Failed(said),
+        })
+    }
+
+    fn is_rate_limit(&self) -> bool {
+        match self.status.as_u16() {
+            403 => demanded_wait(&self.headers).is_some() || self.message().contains("rate limit"),
+            status => status == 429,
+        }
+    }
+
+    /// The status and the Git host's explanation.
+    fn message(&self) -> String {
+        let json: Value = serde_json::from_slice(&self.body).unwrap_or_default();
+        let message = json["message"].as_str().or(json["error_description"].as_str());
+        let message = message.or(self.status.canonical_reason()).unwrap_or_default();
+        format!("{} {}", self.status.as_u16(), cut(message, 200))
     }
 }

@@ -20,4 +20,6 @@ pub(super) struct Dialect {
     pub(super) points_per_minute: Option<u32>,
     /// How long the cached metadata of an idle repository, such as its name and visibility, is reused.
     pub(super) idle_about_age: Duration,
+    /// The least average time between two requests for metadata that must be current, and that callers can share.
+    pub(super) shared_about_gap: Duration,
 }

@@ -8,13 +8,14 @@ use longshore_protocol::process::watch;
 use longshore_protocol::secret::SecretValue;
 use parking_lot::Mutex;
 use reqwest::Method;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
+use tokio::time::Instant;
 
-use super::budget::Poller;
+use super::budget::{Poller, Purpose};
 use super::client::{Client, Reusable};
 use super::error::ForgeError;
-use super::job::{Job, Registration, WorkflowRun};
+use super::job::{Registration, WorkflowRun};
 use super::location::{Expected, LastAbout, Location};
 use super::pull_request::PullRequest;
 use crate::git::Address;
@@ -65,9 +66,6 @@ pub(super) trait Host: Send + Sync {
     /// Fails if the credentials do not allow [`report`](Self::report). It leaves no trace in the repository.
     fn check_reporting<'a>(&'a self, forge: &'a Forge) -> Answer<'a, ()>;
 
-    /// Lists at least the jobs that are queued or running.
-    fn open_jobs<'a>(&'a self, forge: &'a Forge) -> Answer<'a, Vec<Job>>;
-
     /// Registers an ephemeral runner for this repository alone.
     fn register_runner<'a>(&'a self, forge: &'a Forge, name: &'a str, labels: &'a [String])
     -> Answer<'a, Registration>;
@@ -114,19 +112,39 @@ pub struct Forge {
     /// The cached result of the last request for the repository's metadata ([`about`](Self::about)). It is `None` if
     /// that request failed in a way that does not tell whether the repository exists.
     pub(super) last_about: Mutex<Option<LastAbout>>,
+    /// The time by which the requests of [`shared_about`](Self::shared_about) so far fit into their rate. Its callers
+    /// take turns with this lock.
+    pub(super) shared_abouts_fit_at: tokio::sync::Mutex<Instant>,
     poller: Poller,
 }
 
 impl Forge {
     pub(super) fn new(client: Client, host: Box<dyn Host>, address: Address, expected: Expected) -> Self {
         let location = watch::Sender::new(Location { address, expected });
-        Self { poller: client.budget.poller(), client, host, location, last_about: Mutex::default() }
+        Self {
+            poller: client.budget.poller(),
+            client,
+            host,
+            location,
+            last_about: Mutex::default(),
+            shared_abouts_fit_at: Instant::now().into(),
+        }
     }
 
     /// Returns the time until the next poll, given that a poll sends `requests` requests. The time is longer than
     /// `wanted` if the polls of all repositories with our token would otherwise exceed the host's rate limit.
     pub fn poll_interval(&self, wanted: Duration, requests: u32) -> Duration {
         self.client.dialect.points_per_minute.map_or(wanted, |limit| self.poller.interval(wanted, requests, limit))
+    }
+
+    /// How long polls must wait from now on, so that the rate limits have room for runners and statuses.
+    pub fn poll_pause(&self) -> Duration {
+        self.client.dialect.points_per_minute.map_or_default(|limit| self.client.budget.poll_pause(limit))
+    }
+
+    /// Fails while the rate limit allows no request at all.
+    pub fn check_not_limited(&self) -> Result<(), ForgeError> {
+        self.client.budget.check_not_limited()
     }
 
     /// Whether our token is restricted to this repository, and cannot read other private repositories.
@@ -153,15 +171,33 @@ impl Forge {
         self.noting_refusal(self.client.call(method, &path, &self.token().await?, body).await)
     }
 
+    /// Like [`get`](Self::get), by a conditional request. Use it for what is read repeatedly.
+    pub(super) async fn get_conditionally<T: Reusable>(&self, purpose: Purpose, path: &str) -> Result<T, ForgeError> {
+        let path = self.location().path() + path;
+        self.noting_refusal(self.client.get_conditionally(purpose, &path, &self.token().await?).await)
+    }
+
+    /// Like [`call`](Self::call), for a request that creates or changes a status, a check or a webhook.
+    pub(super) async fn write_content(&self, method: Method, path: &str, body: Value) -> Result<(), ForgeError> {
+        let path = self.location().path() + path;
+        let token = self.token().await?;
+        let written = self.client.call_for::<IgnoredAny>(Purpose::Content, method, &path, &token, Some(body)).await;
+        self.noting_refusal(written).map(drop)
+    }
+
     /// Reads all pages of a list, by conditional requests. `path` ends with `?` or `&`.
     pub(super) async fn list<T: Reusable>(&self, path: &str) -> Result<Vec<T>, ForgeError> {
-        self.list_in::<Vec<T>, T>(path).await
+        self.list_in::<Vec<T>, T>(Purpose::Work, path).await
     }
 
     /// Like [`list`](Self::list), for pages of the type `P`.
-    pub(super) async fn list_in<P: Reusable + Into<Vec<T>>, T>(&self, path: &str) -> Result<Vec<T>, ForgeError> {
+    pub(super) async fn list_in<P: Reusable + Into<Vec<T>>, T>(
+        &self,
+        purpose: Purpose,
+        path: &str,
+    ) -> Result<Vec<T>, ForgeError> {
         let path = self.location().path() + path;
-        self.noting_refusal(self.client.pages::<P, T>(&path, &self.token().await?).await)
+        self.noting_refusal(self.client.pages::<P, T>(purpose, &path, &self.token().await?).await)
     }
 
     fn noting_refusal<T>(&self, answer: Result<T, ForgeError>) -> Result<T, ForgeError> {
@@ -172,6 +208,6 @@ impl Forge {
     }
 
     pub(super) async fn list_organisation(&self, owner: &str) -> Result<Vec<Listed>, ForgeError> {
-        self.client.pages::<Vec<_>, _>(&format!("/orgs/{owner}/repos?"), &self.token().await?).await
+        self.client.pages::<Vec<_>, _>(Purpose::Work, &format!("/orgs/{owner}/repos?"), &self.token().await?).await
     }
 }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use longshore_wire::repositories::{Identity, Repository};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::error::ForgeError;
 use super::forge::Forge;
@@ -14,6 +14,9 @@ use crate::git::Address;
 /// The longest time for which a repository is cached as missing. Each request for a missing repository counts against
 /// GitHub's hourly limit, so a few deleted repositories could otherwise exhaust it for all the others.
 const MISSING_AGE_MAX: Duration = Duration::from_mins(2);
+
+/// This many requests of [`Forge::shared_about`] may follow each other without a gap, so that a few jobs never wait.
+const SHARED_BURST: u32 = 12;
 
 impl Forge {
     /// Requests the repository's metadata from the Git host. Never returns the metadata of a different repository that
@@ -52,6 +55,24 @@ impl Forge {
             Some(LastAbout { answer: Err(error), asked_at }) if asked_at.elapsed() < missing_age_max => Err(error),
             _ => self.about().await,
         }
+    }
+
+    /// Like [`about`](Self::about), for what every job needs. The result comes from a request that was sent after this
+    /// call began, but callers share that request. If there are many calls, they wait a few seconds for each other.
+    pub async fn shared_about(&self) -> Result<About, ForgeError> {
+        let called_at = Instant::now();
+        let mut fit_at = self.shared_abouts_fit_at.lock().await;
+        let last = self.last_about.lock().clone();
+        if let Some(last) = last.filter(|last| last.asked_at > called_at) {
+            return last.answer;
+        }
+        let gap = self.client.dialect.shared_about_gap;
+        let wait = fit_at.saturating_duration_since(Instant::now()).saturating_sub(gap * SHARED_BURST);
+        if !wait.is_zero() {
+            sleep(wait).await;
+        }
+        *fit_at = Instant::now().max(*fit_at) + gap;
+        self.about().await
     }
 
     /// How long the result of [`about`](Self::about) should be reused while nothing happens in the repository.

@@ -38,6 +38,10 @@ pub struct WorkflowRun {
     pub(super) head_branch: Option<String>,
     /// The commit that has the workflow.
     pub head_sha: String,
+    /// How far the run is, such as `queued` or `in_progress`.
+    pub status: Option<String>,
+    /// Increases when the run is started again.
+    pub run_attempt: Option<u64>,
 }
 
 /// The ref for which Gitea has started a run.
@@ -85,6 +89,11 @@ impl Job {
     /// Whether the job waits for nothing but a runner.
     pub fn is_queued(&self) -> bool {
         self.status == "queued" && self.runner_id.unwrap_or(0) == 0
+    }
+
+    /// Whether the job has started, and not yet ended.
+    pub fn is_running(&self) -> bool {
+        self.status == "in_progress" && self.conclusion.is_none()
     }
 
     /// The job's labels, sorted.

@@ -7,6 +7,7 @@ use longshore_wire::repositories::{Identity, Repository};
 use serde::Deserialize;
 use tokio::time::Instant;
 
+use super::budget::Purpose;
 use super::client::Client;
 use super::error::ForgeError;
 use crate::git::Address;
@@ -73,14 +74,14 @@ impl Location {
     /// Requests the repository's metadata by name. If the name no longer belongs to this repository, requests the
     /// metadata by id.
     pub(super) async fn find(&self, client: &Client, token: &SecretValue) -> Result<About, ForgeError> {
-        let error = match client.get_conditionally(&self.path(), token).await {
+        let error = match client.get_conditionally(Purpose::Work, &self.path(), token).await {
             Ok(about) if self.expected.fits(&about) => return Ok(about),
             Ok(_) => ForgeError::Replaced,
             Err(error @ (ForgeError::NotFound | ForgeError::Denied(_))) => error,
             Err(error) => return Err(error),
         };
         let Expected::Known(Identity { id, .. }) = self.expected else { return Err(error) };
-        match client.get_conditionally(&format!("/repositories/{id}"), token).await {
+        match client.get_conditionally(Purpose::Work, &format!("/repositories/{id}"), token).await {
             Ok(about) if self.expected.fits(&about) => Ok(about),
             Ok(_) | Err(ForgeError::NotFound | ForgeError::Denied(_)) => Err(error),
             Err(error) => Err(error),

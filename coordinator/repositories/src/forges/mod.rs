@@ -12,7 +12,8 @@
 //! | [`identity`], [`location`] | find a repository by its id, even after a rename |
 //! | [`delivery`], [`pull_request`], [`job`] | parse webhook deliveries, pull requests and jobs |
 //! | [`sign_in`] | lets people sign in with their account at a host |
-//! | [`client`], [`budget`], [`error`] | send requests within the rate limits, and classify failures |
+//! | [`client`], [`responses`], [`error`] | send requests, cache their responses, and classify failures |
+//! | [`budget`], [`quota`] | keep the requests within the rate limits |
 
 mod actions;
 mod budget;
@@ -32,6 +33,8 @@ mod location;
 mod organisation;
 mod pull_request;
 mod pulls;
+mod quota;
+mod responses;
 mod sign_in;
 mod statuses;
 #[cfg(test)]

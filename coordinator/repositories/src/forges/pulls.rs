@@ -1,5 +1,6 @@
 //! Reads pull requests, and checks the permissions of their authors.
 
+use super::budget::Purpose;
 use super::error::ForgeError;
 use super::forge::Forge;
 use super::pull_request::PullRequest;
@@ -48,11 +49,12 @@ impl Forge {
 
     pub(super) async fn list_pulls(&self, query: &str) -> Result<Vec<PullRequest>, ForgeError> {
         let address = self.address();
-        let pulls: Vec<_> = match self.list::<Option<PullRequest>>(&format!("/pulls?{query}")).await {
-            // Treat "not found" as an empty list, because the repository might be empty or have pull requests disabled.
-            Err(ForgeError::NotFound) => return self.confirm(&address).await.map(|()| Vec::new()),
-            pulls => pulls?.into_iter().flatten().collect(),
-        };
+        let pulls: Vec<_> =
+            match self.list_in::<Vec<_>, Option<PullRequest>>(Purpose::Poll, &format!("/pulls?{query}")).await {
+                // Treat "not found" as an empty list, because the repository might be empty or have pull requests disabled.
+                Err(ForgeError::NotFound) => return self.confirm(&address).await.map(|()| Vec::new()),
+                pulls => pulls?.into_iter().flatten().collect(),
+            };
         if !pulls.iter().all(|pull| self.is_base_of(pull)) {
             self.confirm(&address).await?;
         }

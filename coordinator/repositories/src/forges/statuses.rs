@@ -71,6 +71,6 @@ impl Forge {
             "description": cut(&status.description, DESCRIPTION_CHARS_MAX).replace(|c: char| c.len_utf8() > 3, "\u{fffd}"),
             "target_url": link,
         });
-        self.call::<IgnoredAny>(Method::POST, &format!("/statuses/{}", status.commit), Some(body)).await.map(drop)
+        self.write_content(Method::POST, &format!("/statuses/{}", status.commit), body).await
     }
 }

@@ -8,7 +8,9 @@ use longshore_protocol::secret::SecretValue;
 use serde_json::{Value, json};
 use tokio::time::{Instant, advance, timeout};
 
-use super::budget::{Budget, Budgets};
+use super::budget::{Budget, Budgets, Purpose};
+use super::quota::Quota;
+use super::responses::{Kept, Responses};
 use super::text::cut;
 use super::{ForgeError, Hint, is_signed};
 
@@ -18,7 +20,7 @@ async fn a_request_waits_until_its_points_fit_into_the_minute() {
     let start = Instant::now();
     let mut sent_at = Vec::new();
     for points in [5, 4, 1, 1, 4, 5] {
-        drop(budget.spend(points, Some(10)).await.unwrap());
+        drop(budget.spend(Purpose::Work, points, Some(10)).await.unwrap());
         sent_at.push(start.elapsed().as_secs());
         advance(Duration::from_secs(1)).await;
     }
@@ -29,7 +31,7 @@ async fn a_request_waits_until_its_points_fit_into_the_minute() {
 async fn at_most_32_requests_are_under_way() {
     let budget = Budget::default();
     let mut permits = Vec::new();
-    while let Ok(permit) = timeout(Duration::from_secs(1), budget.spend(1, None)).await {
+    while let Ok(permit) = timeout(Duration::from_secs(1), budget.spend(Purpose::Work, 1, None)).await {
         permits.push(permit.unwrap());
     }
     assert_eq!(permits.len(), 32);
@@ -38,12 +40,97 @@ async fn at_most_32_requests_are_under_way() {
 #[tokio::test(start_paused = true)]
 async fn the_longest_pause_that_the_host_has_asked_for_holds() {
     let budget = Budget::default();
-    budget.pause(Duration::from_secs(10));
-    budget.pause(Duration::from_secs(3));
+    budget.refused(Purpose::Work, Some(Duration::from_secs(10)));
+    budget.refused(Purpose::Work, Some(Duration::from_secs(3)));
     advance(Duration::from_secs(4)).await;
-    assert!(matches!(budget.spend(1, None).await, Err(ForgeError::Limited(wait)) if wait.as_secs() == 6));
+    assert!(
+        matches!(budget.spend(Purpose::Work, 1, None).await, Err(ForgeError::Limited(wait)) if wait.as_secs() == 6)
+    );
     advance(Duration::from_secs(6)).await;
-    assert!(budget.spend(1, None).await.is_ok());
+    assert!(budget.spend(Purpose::Work, 1, None).await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_pause_doubles_with_each_refusal_that_names_no_time_until_a_request_is_accepted() {
+    let budget = Budget::default();
+    for minutes in [1, 2, 4, 8, 16, 32, 32] {
+        let pause = Duration::from_mins(minutes);
+        // The second request was already under way.
+        assert_eq!([budget.refused(Purpose::Work, None), budget.refused(Purpose::Work, None)], [pause; 2]);
+        advance(pause).await;
+    }
+    budget.accepted(Purpose::Work, None, true);
+    assert_eq!(budget.refused(Purpose::Work, None), Duration::from_mins(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn refused_content_waits_longer_and_longer_while_other_requests_go_on() {
+    let budget = Budget::default();
+    for _ in 0..2 {
+        assert_eq!(budget.refused(Purpose::Content, None), Duration::from_mins(1));
+        advance(Duration::from_mins(1)).await;
+        drop(budget.spend(Purpose::Work, 5, Some(900)).await.unwrap());
+        budget.accepted(Purpose::Work, None, true);
+    }
+    let blocked = budget.spend(Purpose::Content, 5, Some(900)).await;
+    assert!(matches!(blocked, Err(ForgeError::Limited(wait)) if wait.as_secs() == 60));
+}
+
+#[tokio::test(start_paused = true)]
+async fn content_keeps_to_80_requests_a_minute_and_after_a_refusal_to_500_an_hour() {
+    let budget = Budget::default();
+    let start = Instant::now();
+    for sent in 0..501 {
+        drop(budget.spend(Purpose::Content, 5, Some(900)).await.unwrap());
+        assert_eq!(start.elapsed().as_secs(), sent / 80 * 65);
+    }
+    advance(budget.refused(Purpose::Content, None)).await;
+    drop(budget.spend(Purpose::Work, 5, Some(900)).await.unwrap());
+    let Err(ForgeError::Limited(wait)) = budget.spend(Purpose::Content, 5, Some(900)).await else {
+        panic!("it is sent")
+    };
+    advance(wait).await;
+    assert_eq!(start.elapsed().as_secs(), 3605);
+    assert!(budget.spend(Purpose::Content, 5, Some(900)).await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn polls_pause_while_two_thirds_of_the_points_are_spent() {
+    let budget = Budget::default();
+    drop(budget.spend(Purpose::Work, 600, Some(900)).await.unwrap());
+    assert_eq!(budget.poll_pause(900), Duration::ZERO);
+    drop(budget.spend(Purpose::Work, 5, Some(900)).await.unwrap());
+    assert_eq!(budget.poll_pause(900), Duration::from_secs(65));
+}
+
+#[tokio::test(start_paused = true)]
+async fn polls_that_always_count_leave_room_for_a_request_every_second() {
+    let budget = Budget::default();
+    let mut quota = Quota { limit: 5000, remaining: 5000, resets_at: Instant::now() + Duration::from_hours(1) };
+    let mut polls = 0;
+    for _ in 0..3600 {
+        quota.remaining -= 1;
+        budget.accepted(Purpose::Work, Some(quota), true);
+        while budget.poll_pause(900).is_zero() {
+            assert!(quota.remaining > 1000, "a poll takes from the reserve");
+            quota.remaining -= 1;
+            polls += 1;
+            budget.accepted(Purpose::Poll, Some(quota), true);
+        }
+        advance(Duration::from_secs(1)).await;
+    }
+    assert!(polls > 500 && quota.remaining > 0, "{polls} polls leave {}", quota.remaining);
+    assert_eq!(budget.poll_pause(900), Duration::ZERO);
+}
+
+#[test]
+fn a_response_stays_cached_for_as_long_as_it_is_used() {
+    let mut responses = Responses::default();
+    for number in 0..5000 {
+        responses.insert(number.to_string(), Arc::new(Kept { etag: number.into(), value: Box::new(()) }));
+        assert!(responses.get("0").is_some());
+    }
+    assert_eq!(["1", "4000"].map(|path| responses.get(path).is_some()), [false, true]);
 }
 
 #[test]

@@ -87,6 +87,10 @@ impl Actions {
             job["status"] = "completed".into();
             job["conclusion"] = conclusion.into();
         });
+        // GitHub, whose runners have a group, removes the job's runner.
+        let State { jobs, runners, .. } = &mut *self.0.lock();
+        let own = jobs.iter().find(|it| it["id"] == job).map(|job| &job["runner_id"]);
+        runners.retain(|runner| runner["runner_group_id"].is_null() || Some(&runner["id"]) != own);
     }
 
     /// Fails all open jobs.

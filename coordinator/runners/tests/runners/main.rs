@@ -9,7 +9,7 @@ mod callers;
 mod dispatch;
 mod follow;
 mod program;
+mod rate_limits;
 mod scopes;
-mod scripts;
 mod warm;
 mod world;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use longshore_documents::repositories::RepositoryConfig;
 use longshore_documents::secrets::{SecretSource, SecretsKey};
 use longshore_fake_engine::{Caller, Played, Supervisors};
-use longshore_fake_forge::{Dialect, FakeForge, Hosted, signature};
+use longshore_fake_forge::{Dialect, FakeForge, Hosted, Scripts, signature};
 use longshore_memory_fleet::{Answer, Fleet, Method, eventually, until, within};
 use longshore_protocol::RunId;
 use longshore_supervisor::calls::{Call, Program};
@@ -17,10 +17,12 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time;
 
 use crate::actions::Actions;
-use crate::scripts::Scripts;
 
 /// How far the clock jumps at once. The fleet works in between, so no request times out because of the jumps.
 const JUMP: Duration = Duration::from_secs(1);
+
+/// The worker has room for a thousand runners.
+const MEMORY_BYTES: u64 = 256 << 30;
 
 pub(crate) struct World {
     pub(crate) fleet: Fleet,
@@ -35,6 +37,7 @@ pub(crate) struct World {
     pub(crate) path: String,
     programs: Mutex<Vec<Played>>,
     database: SqlitePool,
+    http: reqwest::Client,
 }
 
 pub(crate) struct Runner {
@@ -53,7 +56,7 @@ impl World {
             let dir = site.dir.join("mirrors");
             config.repositories = Some(RepositoryConfig { dir, public_url: Some(site.url()), bytes_max: 1 << 30 });
         });
-        let fleet = builder.start().await;
+        let fleet = builder.worker(|config, _| config.memory_bytes = Some(MEMORY_BYTES)).start().await;
         let supervisors = fleet.engine(0).play_supervisors(|_| Program::default());
         let relays = supervisors.divert(|call| matches!(call, Call::Port(_))).into();
         let scripts = Scripts::play(&supervisors);
@@ -76,6 +79,7 @@ impl World {
             path: String::new(),
             programs,
             database,
+            http: longshore_protocol::http::plain().no_proxy().build().unwrap(),
         };
         world.set_policy(&json!({})).await;
         world.path = format!("/v1/repositories/{}", world.connect(json!({})).await["id"].as_str().unwrap());
@@ -199,15 +203,19 @@ impl World {
 
     /// Lets the clock jump until a condition holds.
     pub(crate) async fn skip_until(&self, what: &str, mut holds: impl AsyncFnMut() -> bool) {
-        let client = longshore_protocol::http::plain().no_proxy().build().unwrap();
         let began = std::time::Instant::now();
         while !holds().await {
             assert!(began.elapsed() < PATIENCE, "waited in vain until {what}");
-            jump().await;
-            // These two round trips slow the clock down on a busy machine.
-            self.jobs().await;
-            Answer::of(client.get(&self.forge.root)).await;
+            self.skip_second().await;
         }
+    }
+
+    /// Lets the clock jump once.
+    pub(crate) async fn skip_second(&self) {
+        jump().await;
+        // These two round trips slow the clock down on a busy machine.
+        self.jobs().await;
+        Answer::of(self.http.get(&self.forge.root)).await;
     }
 
     /// The stored documents of a kind.

@@ -16,7 +16,7 @@ use super::dialect::Dialect;
 use super::error::ForgeError;
 use super::forge::{Answer, Forge, Host};
 use super::hooks::hook_config;
-use super::job::{Job, Page, Registration, WorkflowRun};
+use super::job::{Registration, WorkflowRun};
 use super::pull_request::PullRequest;
 
 pub(super) static DIALECT: Dialect = Dialect {
@@ -30,6 +30,7 @@ pub(super) static DIALECT: Dialect = Dialect {
     points_per_minute: None,
     // Gitea has no rate limit, so every poll can request the repository's metadata again.
     idle_about_age: Duration::from_secs(1),
+    shared_about_gap: Duration::ZERO,
 };
 
 pub(super) struct Gitea {
@@ -70,10 +71,6 @@ impl Host for Gitea {
                 answer => answer,
             }
         })
-    }
-
-    fn open_jobs<'a>(&'a self, forge: &'a Forge) -> Answer<'a, Vec<Job>> {
-        Box::pin(forge.list_in::<Page<_>, _>("/actions/jobs?status=queued&status=in_progress&"))
     }
 
     fn register_runner<'a>(

@@ -1,6 +1,4 @@
-//! Lists GitHub's jobs, and registers its just-in-time runners.
-
-use std::collections::BTreeSet;
+//! Registers GitHub's just-in-time runners, and checks the branch of a run.
 
 use longshore_protocol::http::percent_encoded;
 use longshore_protocol::secret::SecretValue;
@@ -8,9 +6,10 @@ use reqwest::Method;
 use serde::Deserialize;
 use serde_json::json;
 
+use crate::forges::budget::Purpose;
 use crate::forges::error::ForgeError;
 use crate::forges::forge::Forge;
-use crate::forges::job::{Job, Page, Registration, WorkflowRun};
+use crate::forges::job::{Registration, WorkflowRun};
 
 /// The runner group that every repository has.
 const DEFAULT_GROUP: u64 = 1;
@@ -26,23 +25,9 @@ struct Runner {
     id: u64,
 }
 
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 struct Commit {
     sha: String,
-}
-
-/// GitHub lists jobs only by run. A run that waits for an approval or a concurrency group can have queued jobs too.
-pub(super) async fn open_jobs(forge: &Forge) -> Result<Vec<Job>, ForgeError> {
-    let mut runs = BTreeSet::new();
-    for status in ["pending", "waiting", "queued", "in_progress"] {
-        let listed: Vec<WorkflowRun> = forge.list_in::<Page<_>, _>(&format!("/actions/runs?status={status}&")).await?;
-        runs.extend(listed.iter().map(|run| run.id));
-    }
-    let mut jobs = Vec::new();
-    for run in runs {
-        jobs.extend(forge.jobs_of(run).await?);
-    }
-    Ok(jobs)
 }
 
 pub(super) async fn register(forge: &Forge, name: &str, labels: &[String]) -> Result<Registration, ForgeError> {
@@ -53,6 +38,7 @@ pub(super) async fn register(forge: &Forge, name: &str, labels: &[String]) -> Re
 
 /// The push of a tag has the tag's name as its branch, so look for the commit among the branch's latest.
 pub(super) async fn confirms_branch(forge: &Forge, run: &WorkflowRun, branch: &str) -> Result<bool, ForgeError> {
-    let commits: Vec<Commit> = forge.get(&format!("/commits?sha=refs/heads/{}", percent_encoded(branch))).await?;
+    let path = format!("/commits?sha=refs/heads/{}", percent_encoded(branch));
+    let commits: Vec<Commit> = forge.get_conditionally(Purpose::Work, &path).await?;
     Ok(commits.iter().any(|commit| commit.sha == run.head_sha))
 }

@@ -19,6 +19,7 @@ use tokio_rustls::rustls::pki_types::PrivateKeyDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::sign::Signer;
 
+use crate::forges::budget::Purpose;
 use crate::forges::client::Client;
 use crate::forges::error::ForgeError;
 use crate::forges::forge::{Forge, Listed};
@@ -81,7 +82,7 @@ impl App {
     /// The repositories for which an organisation has installed the App.
     pub(super) async fn repositories_of(&self, client: &Client, owner: &str) -> Result<Vec<Listed>, ForgeError> {
         let token = self.issue(client, &format!("/orgs/{owner}"), &json!({})).await?.ok_or(ForgeError::NotFound)?;
-        client.pages::<Page<_>, _>("/installation/repositories?", &token).await
+        client.pages::<Page<_>, _>(Purpose::Work, "/installation/repositories?", &token).await
     }
 
     /// Requests an installation token. Returns `None` if the App is not installed at `path`, or if the installation
@@ -89,7 +90,8 @@ impl App {
     async fn issue(&self, client: &Client, path: &str, only: &Value) -> Result<Option<SecretValue>, ForgeError> {
         let own = self.own_token()?;
         let issued = async {
-            let Installation { id } = client.get_conditionally(&format!("{path}/installation"), &own).await?;
+            let Installation { id } =
+                client.get_conditionally(Purpose::Work, &format!("{path}/installation"), &own).await?;
             client.call(Method::POST, &format!("/app/installations/{id}/access_tokens"), &own, Some(only.clone())).await
         };
         match issued.await {

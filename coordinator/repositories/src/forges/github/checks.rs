@@ -54,7 +54,7 @@ pub(super) async fn set(forge: &Forge, status: &Status, link: &str, summaries: &
         body["head_sha"] = status.commit.as_str().into();
         (Method::POST, "/check-runs".to_owned())
     };
-    forge.call::<IgnoredAny>(method, &path, Some(body)).await.map(drop)
+    forge.write_content(method, &path, body).await
 }
 
 /// Tests our permissions by creating a check for a commit that does not exist. This changes nothing, and works because

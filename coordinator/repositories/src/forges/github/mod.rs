@@ -14,7 +14,6 @@ use longshore_protocol::http::percent_encoded;
 use longshore_protocol::secret::SecretValue;
 use reqwest::Method;
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 use serde_json::json;
 
 use self::app::App;
@@ -23,7 +22,7 @@ use super::dialect::Dialect;
 use super::error::ForgeError;
 use super::forge::{Answer, Forge, Host, Listed};
 use super::hooks::hook_config;
-use super::job::{Job, Registration, WorkflowRun};
+use super::job::{Registration, WorkflowRun};
 use super::pull_request::PullRequest;
 
 pub(super) static DIALECT: Dialect = Dialect {
@@ -39,6 +38,8 @@ pub(super) static DIALECT: Dialect = Dialect {
     // Cache a repository's metadata for minutes. It contains counters and a temporary token, and changes so often that
     // even conditional requests might always count against the rate limit.
     idle_about_age: Duration::from_mins(5),
+    // For the same reason, the runners of a repository read its metadata at most 720 times an hour.
+    shared_about_gap: Duration::from_secs(5),
 };
 
 pub(super) enum GitHub {
@@ -115,10 +116,6 @@ impl Host for GitHub {
         })
     }
 
-    fn open_jobs<'a>(&'a self, forge: &'a Forge) -> Answer<'a, Vec<Job>> {
-        Box::pin(actions::open_jobs(forge))
-    }
-
     fn register_runner<'a>(
         &'a self,
         forge: &'a Forge,
@@ -149,13 +146,13 @@ impl Host for GitHub {
         let create = move |events: &[&str]| {
             let events = [events, also].concat();
             let body = json!({ "name": "web", "active": true, "events": events, "config": hook_config(url, secret) });
-            forge.call::<IgnoredAny>(Method::POST, "/hooks", Some(body))
+            forge.write_content(Method::POST, "/hooks", body)
         };
         Box::pin(async move {
             match create(&["push", "pull_request", "merge_group"]).await {
                 // Retry without the event `merge_group`, which a server without merge queues rejects.
-                Err(ForgeError::Rejected(_)) => create(&["push", "pull_request"]).await.map(drop),
-                created => created.map(drop),
+                Err(ForgeError::Rejected(_)) => create(&["push", "pull_request"]).await,
+                created => created,
             }
         })
     }

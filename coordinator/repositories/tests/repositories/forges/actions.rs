@@ -1,10 +1,11 @@
 //! The jobs, runs and runners of Actions.
 
+use futures_util::future::try_join_all;
 use longshore_coordinator_repositories::forges::{ForgeError, Job, WorkflowRun};
 use longshore_fake_forge::Reply;
 use serde_json::{Value, json};
 
-use super::Client;
+use super::{ABOUT, Client};
 
 fn job(id: u64) -> Value {
     json!({ "id": id, "run_id": 7, "name": "build", "status": "queued", "labels": ["b", "a"] })
@@ -22,7 +23,7 @@ fn ids(jobs: &[Job]) -> Vec<u64> {
 }
 
 #[tokio::test]
-async fn the_open_jobs_are_sorted_and_each_is_listed_once() {
+async fn gitea_lists_each_open_job_once_and_github_lists_jobs_by_run() {
     let gitea = Client::gitea().await;
     let jobs = vec![job(2), job(1), job(2)];
     gitea.host.list("GET /repos/acme/app/actions/jobs?status=queued&status=in_progress", Some("jobs"), jobs.clone());
@@ -36,7 +37,10 @@ async fn the_open_jobs_are_sorted_and_each_is_listed_once() {
         vec![run(7, "push", "a")],
     );
     github.host.list("GET /repos/acme/app/actions/runs/7/jobs", Some("jobs"), jobs);
-    assert_eq!(ids(&github.forge().open_jobs().await.unwrap()), [1, 2]);
+    let runs = github.forge().open_runs().await.unwrap();
+    assert_eq!(runs.iter().map(|run| run.id).collect::<Vec<_>>(), [8, 7, 8, 8]);
+    assert_eq!(ids(&github.forge().jobs_of(7).await.unwrap()), [2, 1, 2]);
+    assert!(github.forge().jobs_of(8).await.unwrap().is_empty());
     assert_eq!(github.forge().recent_runs().await.unwrap()[0].id, 8);
 }
 
@@ -114,6 +118,17 @@ async fn a_runner_is_registered_for_one_job() {
     github.host.answer("POST /repos/acme/app/actions/runners/generate-jitconfig", Reply::json(generated));
     let registration = github.forge().register_runner("r", &labels).await.unwrap();
     assert_eq!((registration.id, registration.config.0.as_str()), (6, "config"));
+}
+
+#[tokio::test]
+async fn callers_that_need_current_metadata_share_a_request_that_was_sent_after_their_call() {
+    let client = Client::github().await;
+    client.forge().about().await.unwrap();
+    client.app.state().about["default_branch"] = "next".into();
+    let all = try_join_all((0..20).map(|_| client.forge().shared_about())).await.unwrap();
+    assert!(all.iter().all(|about| about.default_branch == "next"));
+    // The first caller's request was under way when the others called.
+    assert_eq!(client.host.requests(ABOUT).len(), 3);
 }
 
 #[tokio::test]

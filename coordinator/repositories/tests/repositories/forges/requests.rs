@@ -9,6 +9,7 @@ use longshore_wire::repositories::{Access, ForgeKind, Repository};
 use serde_json::json;
 
 use super::{ABOUT, Client, connect, github_app, token};
+use crate::skip_time;
 
 const JOB: &str = "GET /repos/acme/app/actions/jobs/1";
 
@@ -67,7 +68,7 @@ async fn a_rate_limit_stops_all_requests_for_as_long_as_the_host_says() {
     let reset = (wall_ms() / 1000 + 600).to_string();
     let used_up = Reply::status(403).with_header("x-ratelimit-remaining", "0").with_header("x-ratelimit-reset", &reset);
     for (reply, secs) in [
-        (used_up, 480..=600),
+        (used_up, 480..=601),
         (Reply::status(429), 60..=60),
         (Reply::status(429).with_header("retry-after", "99999"), 3600..=3600),
         (Reply::status(403).with_header("retry-after", "300"), 300..=300),
@@ -79,6 +80,36 @@ async fn a_rate_limit_stops_all_requests_for_as_long_as_the_host_says() {
         assert!(matches!(error, ForgeError::Limited(wait) if secs.contains(&wait.as_secs())), "{error:?}");
         assert_fails!(client.forge().about().await, ForgeError::Limited(_), "");
         assert!(client.host.requests(ABOUT).is_empty());
+    }
+}
+
+#[tokio::test]
+async fn the_last_request_of_the_hour_stops_all_requests_until_the_reset_by_the_clock_of_the_host() {
+    let client = Client::github().await;
+    let limits = client.host.enforce_rate_limits(1);
+    limits.leave_only(1);
+    // Only tokio's clock jumps, so the host's clock is now ahead of our wall clock.
+    skip_time(Duration::from_mins(50)).await;
+    client.forge().about().await.unwrap();
+    let error = client.forge().about().await.err().unwrap();
+    assert!(matches!(error, ForgeError::Limited(wait) if (480..=601).contains(&wait.as_secs())), "{error:?}");
+    skip_time(Duration::from_secs(602)).await;
+    client.forge().about().await.unwrap();
+    assert_eq!(limits.usage().refused, 0);
+}
+
+#[tokio::test]
+async fn the_fake_refuses_a_client_that_ignores_a_limit() {
+    for (method, path, left, allowed) in
+        [("GET", "pulls/1", 3, 3), ("DELETE", "actions/runners/1", 5000, 180), ("POST", "statuses/1/2", 5000, 80)]
+    {
+        let client = Client::github().await;
+        let limits = client.host.enforce_rate_limits(1);
+        limits.leave_only(left);
+        let http = longshore_protocol::http::plain().no_proxy().build().unwrap();
+        let url = format!("{}/api/v3/repos/acme/app/{path}", client.host.root);
+        while http.request(method.parse().unwrap(), &url).send().await.unwrap().status() != 403 {}
+        assert_eq!((limits.usage().counted, limits.usage().refused), (allowed, 1), "{method}");
     }
 }
 

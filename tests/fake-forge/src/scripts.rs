@@ -1,4 +1,4 @@
-//! Plays the scripts that prepare layers, and takes the files that are uploaded for them.
+//! Plays the scripts that prepare the layers of runners, and takes the files that are uploaded for them.
 
 use std::sync::Arc;
 
@@ -10,20 +10,23 @@ use tokio::io::AsyncReadExt as _;
 /// A script's text is this word of its command. The name of the shell and the arguments follow.
 const TEXT: usize = 4;
 
+/// The scripts in the sandboxes of one Engine.
 #[derive(Clone, Default)]
-pub(crate) struct Scripts(Arc<Mutex<State>>);
+pub struct Scripts(Arc<Mutex<ScriptsState>>);
 
+/// How the scripts behave.
 #[derive(Default)]
-pub(crate) struct State {
+pub struct ScriptsState {
     /// What a survey of the warm directories prints.
-    pub(crate) change: String,
+    pub change: String,
     /// The script that fails, as [`Scripts::take_log`] would show it.
-    pub(crate) failing: Option<&'static str>,
+    pub failing: Option<&'static str>,
     log: Vec<String>,
 }
 
 impl Scripts {
-    pub(crate) fn play(supervisors: &Supervisors) -> Self {
+    /// From now on, answers every process without a tag, and every upload.
+    pub fn play(supervisors: &Supervisors) -> Self {
         let scripts = Self::default();
         let mut uploads = supervisors.divert(|call| matches!(call, Call::File(_, FileAction::Write { .. })));
         let own = scripts.clone();
@@ -39,13 +42,14 @@ impl Scripts {
         scripts
     }
 
-    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
+    /// Locks the state for changing it.
+    pub fn state(&self) -> MutexGuard<'_, ScriptsState> {
         self.0.lock()
     }
 
     /// The scripts and uploads since the last call. A script is shown by its first two arguments or else by its text,
     /// after `#` if it ran as root.
-    pub(crate) fn take_log(&self) -> Vec<String> {
+    pub fn take_log(&self) -> Vec<String> {
         std::mem::take(&mut self.state().log)
     }
 
