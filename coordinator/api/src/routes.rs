@@ -1,8 +1,9 @@
 //! All routes of the API. A new one is added here, and nowhere else.
 
 use axum::http::Method;
-use longshore_core::view::{RunSummary, RunView, StepView, WorkerView};
+use longshore_core::view::{QueueView, RunSummary, RunView, StepView, WorkerView};
 use longshore_core::why::Why;
+use longshore_protocol::bucket::{BucketOffer, SignedAddress, UploadRequest, UploadState, UploadedParts};
 use longshore_protocol::debug::{DebugInput, DebugOutput, DebugRequest, MEDIA_TYPE as JSON_LINES};
 use longshore_protocol::pass::{PASS_HEADER, PassAnswer, PassRequest};
 use longshore_protocol::policy::Policy;
@@ -40,7 +41,7 @@ use crate::page_query::Page;
 use crate::repositories::{self, deliveries, reruns};
 use crate::route::{Content, Route};
 use crate::{
-    audit, blobs, cleanup, debug, events, excerpts, health, outputs, passes, pipelines, policy, repeat, reports,
+    audit, blobs, cleanup, debug, events, excerpts, health, outputs, passes, pipelines, policy, queue, repeat, reports,
     results, retry, runs, secrets, steps, submit, tokens, webhooks, workers,
 };
 
@@ -295,6 +296,26 @@ fn of_blobs() -> Vec<Route> {
             .named("postLayer", "Upload a layer whose hash is not known yet")
             .takes(BYTES)
             .answers(201, "`Location` has its name.", None),
+        Route::new(Method::GET, "/v1/bucket", &[Worker], blobs::signed::offer)
+            .named("getBucket", "Ask whether a worker may move large blobs to and from S3 itself")
+            .json::<BucketOffer>(200, "It may."),
+        Route::new(Method::GET, "/v1/blobs/{hash}/address", &[Worker], blobs::signed::download_address)
+            .named("getBlobAddress", "Get a signed address from which a worker can download a blob")
+            .json::<SignedAddress>(200, "The address. The worker must check the hash of what it gets there."),
+        Route::new(Method::POST, "/v1/blobs/uploads", &[Worker], blobs::signed::begin)
+            .named("beginUpload", "Begin a worker's upload of outputs or a layer to S3")
+            .takes(Content::json::<UploadRequest>())
+            .json::<UploadState>(200, "What the worker has to do next."),
+        Route::new(Method::GET, "/v1/blobs/uploads/{upload}/parts/{part}", &[Worker], blobs::signed::part_address)
+            .named("getPartAddress", "Get a signed address for one part of an upload; the first part is 1")
+            .json::<SignedAddress>(200, "The address, which takes a `PUT` of exactly the part's size."),
+        Route::new(Method::POST, "/v1/blobs/uploads/{upload}", &[Worker], blobs::signed::complete)
+            .named("completeUpload", "Join the parts of an upload, unless the blob exists")
+            .takes(Content::json::<UploadedParts>())
+            .json::<UploadState>(200, "The upload has ended as `stored` or `declined`."),
+        Route::new(Method::DELETE, "/v1/blobs/uploads/{upload}", &[Worker], blobs::signed::abort)
+            .named("abortUpload", "Give up an upload, and remove its parts")
+            .answers(204, "It is removed.", None),
     ]
 }
 
@@ -425,6 +446,9 @@ fn of_fleet() -> Vec<Route> {
         Route::new(Method::GET, "/v1/workers", &[Read], workers::list)
             .named("listWorkers", "List the workers")
             .json::<WorkerList>(200, "All of them."),
+        Route::new(Method::GET, "/v1/queue", &[Read], queue::show)
+            .named("getQueue", "See what waits in each pool, since when and why")
+            .json::<QueueView>(200, "The tenant's waiting steps, and the number of all others."),
         Route::new(Method::GET, "/v1/capabilities", &[Submit], workers::capabilities)
             .named("getCapabilities", "Ask what all workers can do")
             .json::<FleetCapabilities>(200, "The capabilities that all workers share."),

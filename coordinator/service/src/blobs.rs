@@ -34,7 +34,7 @@ impl Service {
     /// the only tenant may use every blob.
     pub async fn renew_blob(&self, tenant: &str, hash: &BlobHash) -> Result<Option<u64>, ServiceError> {
         Ok(if self.tokens.is_empty() {
-            self.blobs.renew(hash).await?
+            self.blobs.renew_intact(hash).await?
         } else {
             self.blobs.renew_for(tenant, hash).await?
         })

@@ -76,6 +76,12 @@ impl Caller {
         Self { grant, name, stored: None, known_by, only: None, repositories: Some(repositories) }
     }
 
+    /// Whether the caller submits runs without being an admin. Such a caller is not trusted as a worker, although the
+    /// tokens from `--tokens` have the `worker` scope too.
+    pub fn is_tenant(&self) -> bool {
+        self.grant.allows(Scope::Submit) && !self.grant.allows(Scope::Admin)
+    }
+
     /// The name to show for the caller.
     pub fn name(&self) -> &str {
         &self.name

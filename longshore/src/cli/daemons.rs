@@ -117,6 +117,11 @@ pub(crate) struct CoordinatorArgs {
     #[command(flatten)]
     pub(crate) place: PlaceArgs,
 
+    /// URL at which workers reach the S3 server of --blobs, to move large blobs themselves; with `off`, all blobs pass
+    /// through the coordinator [default: the coordinator's own URL for S3]
+    #[arg(long, env = "LONGSHORE_S3_FOR_WORKERS", value_name = "URL|off")]
+    pub(crate) s3_for_workers: Option<String>,
+
     /// URL at which other coordinators reach this one; needed with --database if --listen is 0.0.0.0 or [::] [default:
     /// the address of --listen]
     #[arg(long, env = "LONGSHORE_ADVERTISE", value_name = "URL", value_parser = advertised)]
@@ -170,6 +175,10 @@ pub(crate) struct CoordinatorArgs {
     /// Delete runs that finished this long ago, for example 30d [default: never]
     #[arg(long, env = "LONGSHORE_KEEP", value_name = "DURATION", value_parser = duration_ms)]
     pub(crate) keep: Option<u64>,
+
+    /// Delete the runs of sandboxes that ended this long ago, for example 1d [default: like other runs]
+    #[arg(long, env = "LONGSHORE_KEEP_SANDBOXES", value_name = "DURATION", value_parser = duration_ms)]
+    pub(crate) keep_sandboxes: Option<u64>,
 
     /// Delete the oldest runs when the journal, logs and blobs exceed this size, for example 100GiB [default: no limit]
     #[arg(long, env = "LONGSHORE_KEEP_BYTES", value_name = "SIZE", value_parser = size_bytes)]

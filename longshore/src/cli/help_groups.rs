@@ -107,6 +107,7 @@ pub(super) const FLAGS: &[FlagGroup] = &[
             "state",
             "database",
             "blobs",
+            "s3-for-workers",
             "repository-bytes",
             "spool",
             "sources",
@@ -156,6 +157,10 @@ pub(super) const FLAGS: &[FlagGroup] = &[
         commands: &[],
         flags: &["pull", "ca-cert", "snapshots", "registry"],
     },
-    FlagGroup { heading: "Cleanup", commands: &[], flags: &["keep", "keep-bytes", "keep-uploads", "keep-queues"] },
+    FlagGroup {
+        heading: "Cleanup",
+        commands: &[],
+        flags: &["keep", "keep-sandboxes", "keep-bytes", "keep-uploads", "keep-queues"],
+    },
     FlagGroup { heading: "The fleet", commands: &[], flags: &["coordinator", "token", "pool"] },
 ];

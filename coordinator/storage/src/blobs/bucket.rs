@@ -13,12 +13,16 @@ use longshore_protocol::BlobHash;
 use longshore_protocol::files::unless_missing;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::buffered::BufWriter;
+use object_store::path::Path;
 use object_store::prefix::PrefixStore;
-use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _, PutPayload, RetryConfig};
+use object_store::{GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt as _, PutPayload, RetryConfig};
 use tokio::io::{AsyncBufRead, AsyncWriteExt as _};
 
 use super::bucket_http::Connector;
+use super::direct::{Direct, PROBE};
 use super::listed::{Listed, StoredBlob, name};
+use super::multipart::UPLOADS;
+use super::unchecked::{Checks, Unchecked};
 
 /// S3 cannot update an object's timestamp, so an empty object with this suffix records when a blob was renewed.
 const RENEWED: &str = ".renewed";
@@ -37,7 +41,19 @@ const PARTS_MAX: usize = 4;
 #[derive(Clone)]
 pub struct Bucket {
     url: String,
-    store: Arc<dyn ObjectStore>,
+    pub(super) store: Arc<dyn ObjectStore>,
+    /// The server's settings and the prefix of all names. `None` for a bucket in memory.
+    server: Option<Arc<(AmazonS3Builder, Path)>>,
+    /// `None` if all blobs of workers pass through the coordinator.
+    pub(super) direct: Option<Arc<Direct>>,
+    pub(super) checks: Arc<Checks>,
+}
+
+/// What a bucket says about an object.
+pub(super) struct Object {
+    pub(super) meta: ObjectMeta,
+    /// Set if a worker has uploaded the object itself.
+    pub(super) unchecked: Option<Unchecked>,
 }
 
 impl fmt::Debug for Bucket {
@@ -63,13 +79,27 @@ impl Bucket {
             .with_allow_http(is_plain)
             .with_retry(RetryConfig { retry_timeout: RETRY_FOR, ..RetryConfig::default() })
             .with_http_connector(Connector::new(!is_plain).map_err(|error| error.to_string())?);
-        let store = builder.build().map_err(|error| error.to_string())?;
-        Ok(Self { url: url.to_owned(), store: Arc::new(PrefixStore::new(store, prefix)) })
+        let store = builder.clone().build().map_err(|error| error.to_string())?;
+        // All clients of the server share one provider of credentials, so that temporary ones are fetched only once.
+        let server = (builder.with_credentials(Arc::clone(store.credentials())), Path::from(prefix));
+        Ok(Self { server: Some(Arc::new(server)), ..Self::of(url, PrefixStore::new(store, prefix)) })
+    }
+
+    fn of(url: &str, store: impl ObjectStore) -> Self {
+        Self { url: url.to_owned(), store: Arc::new(store), server: None, direct: None, checks: Arc::default() }
+    }
+
+    /// Lets workers move large blobs themselves (P38). They reach the server at `endpoint`, or else where the
+    /// coordinator does. The error is a message for the user.
+    pub fn open_to_workers(self, endpoint: Option<&str>) -> Result<Self, String> {
+        let Some((server, prefix)) = self.server.as_deref() else { return Ok(self) };
+        let direct = Direct::new(server, prefix.clone(), endpoint).map_err(|error| error.to_string())?;
+        Ok(Self { direct: Some(Arc::new(direct)), ..self })
     }
 
     /// An empty bucket in memory, for tests.
     pub fn in_memory() -> Self {
-        Self { url: "memory".to_owned(), store: Arc::new(object_store::memory::InMemory::new()) }
+        Self::of("memory", object_store::memory::InMemory::new())
     }
 
     /// The bucket's URL, for messages.
@@ -83,13 +113,20 @@ impl Bucket {
         listed.map(drop).map_err(|error| io::Error::other(format!("{}: {error}", self.url)))
     }
 
-    /// An object's bytes and size.
+    /// An object's bytes and size. If a worker has uploaded a blob with the wrong content, the bytes end early with an
+    /// error of the kind `InvalidData`.
     pub async fn read(&self, name: &str) -> io::Result<Option<(BoxStream<'static, io::Result<Bytes>>, u64)>> {
         let Some(found) = unless_missing(self.store.get(&name.into()).await.map_err(io::Error::from))? else {
             return Ok(None);
         };
         let bytes = found.meta.size;
-        Ok(Some((found.into_stream().map_err(io::Error::from).boxed(), bytes)))
+        let hash = found.meta.location.filename().and_then(|name| name.parse::<BlobHash>().ok());
+        let unchecked = Unchecked::of(&found.attributes);
+        let pieces = found.into_stream().map_err(io::Error::from).boxed();
+        Ok(Some(match hash.zip(unchecked) {
+            Some((hash, unchecked)) => (self.checking(hash, unchecked, pieces), bytes),
+            None => (pieces, bytes),
+        }))
     }
 
     /// The bytes of a small object.
@@ -110,11 +147,13 @@ impl Bucket {
         object.shutdown().await
     }
 
-    /// The name and size of every object, except for the `.renewed` timestamps and the `.held` copies.
+    /// The name and size of every object, except for the `.renewed` timestamps, the `.held` copies, and the objects
+    /// that only serve the workers' access.
     pub async fn objects(&self) -> io::Result<Vec<(String, u64)>> {
         let all = self.store.list(None).map_ok(|object| (object.location.to_string(), object.size));
         let mut all: Vec<_> = all.try_collect().await?;
         all.retain(|(name, _)| !name.ends_with(RENEWED) && !name.ends_with(HELD));
+        all.retain(|(name, _)| name != PROBE && !name.starts_with(UPLOADS));
         Ok(all)
     }
 
@@ -123,15 +162,17 @@ impl Bucket {
         Ok(self.store.delete_stream(names).map_ok(drop).try_collect().await?)
     }
 
-    pub(super) async fn head(&self, name: &str) -> io::Result<Option<ObjectMeta>> {
-        unless_missing(self.store.head(&name.into()).await.map_err(io::Error::from))
+    pub(super) async fn head(&self, name: &str) -> io::Result<Option<Object>> {
+        let found = self.store.get_opts(&name.into(), GetOptions { head: true, ..GetOptions::default() }).await;
+        let found = unless_missing(found.map_err(io::Error::from))?;
+        Ok(found.map(|found| Object { unchecked: Unchecked::of(&found.attributes), meta: found.meta }))
     }
 
-    /// Marks a blob as uploaded now, and returns its size.
-    pub(super) async fn renew(&self, hash: &BlobHash) -> io::Result<Option<u64>> {
+    /// Marks a blob as uploaded now.
+    pub(super) async fn renew(&self, hash: &BlobHash) -> io::Result<Option<Object>> {
         let Some(found) = self.head(&name(hash)).await? else { return Ok(None) };
         self.store.put(&(name(hash) + RENEWED).into(), PutPayload::new()).await?;
-        Ok(Some(found.size))
+        Ok(Some(found))
     }
 
     /// Asks the server to make a second copy of a source, unless that copy exists.
@@ -157,19 +198,26 @@ impl Bucket {
     /// Like [`read_blob`](Self::read_blob), but reads only a range, truncated at the end of the blob.
     pub(super) async fn read_range(&self, hash: &BlobHash, range: Range<u64>) -> io::Result<Option<Vec<u8>>> {
         // The server rejects a range that starts at the end of the object, so look up the size first.
-        let found = match self.head(&name(hash)).await? {
-            None => self.restore(hash).await?,
-            found => found,
-        };
-        let Some(range) = found.map(|found| range.start..range.end.min(found.size)) else { return Ok(None) };
+        let Some(found) = self.find_or_restore(hash).await? else { return Ok(None) };
+        if !self.is_intact(hash, found.unchecked.as_ref()).await? {
+            return Ok(None);
+        }
+        let range = range.start..range.end.min(found.meta.size);
         if range.is_empty() {
             return Ok(Some(Vec::new()));
         }
         unless_missing(self.store.get_range(&name(hash).into(), range).await.map(Vec::from).map_err(io::Error::from))
     }
 
+    pub(super) async fn find_or_restore(&self, hash: &BlobHash) -> io::Result<Option<Object>> {
+        match self.head(&name(hash)).await? {
+            None => self.restore(hash).await,
+            found => Ok(found),
+        }
+    }
+
     /// Restores a deleted blob from its second copy, if there is one.
-    async fn restore(&self, hash: &BlobHash) -> io::Result<Option<ObjectMeta>> {
+    async fn restore(&self, hash: &BlobHash) -> io::Result<Option<Object>> {
         let held = name(hash) + HELD;
         let Some(found) = self.head(&held).await? else { return Ok(None) };
         tracing::warn!(blob = %hash, "restoring a source that was deleted while a run needs it");
@@ -179,17 +227,39 @@ impl Bucket {
 
     /// The objects of all blobs. Logs are not listed.
     pub(super) fn list(&self) -> BoxStream<'static, io::Result<Listed>> {
-        let store = Arc::clone(&self.store);
+        let bucket = self.clone();
         let objects = futures_util::stream::once(async move {
-            let folders = store.list_with_delimiter(None).await?.common_prefixes;
-            let folders = futures_util::stream::iter(folders.into_iter().filter(|folder| folder.as_ref().len() == 2));
-            Ok::<_, object_store::Error>(folders.flat_map(move |folder| store.list(Some(&folder))))
+            let folders = futures_util::stream::iter(bucket.folders().await?);
+            Ok::<_, io::Error>(folders.flat_map(move |folder| bucket.list_folder(folder)))
         });
+        objects.try_flatten().boxed()
+    }
+
+    /// The [folders](super::Blobs::folders) that hold blobs.
+    pub(super) async fn folders(&self) -> io::Result<Vec<u8>> {
+        let folders = self.store.list_with_delimiter(None).await?.common_prefixes;
+        Ok(folders.iter().filter_map(|folder| super::folders::number_of(folder.as_ref())).collect())
+    }
+
+    /// The objects of the blobs in one folder.
+    pub(super) fn list_folder(&self, folder: u8) -> BoxStream<'static, io::Result<Listed>> {
         let listed = |object: ObjectMeta| {
             let name = object.location.filename()?.trim_end_matches(RENEWED).trim_end_matches(HELD);
             Listed::of(name, object.size, modified_ms(&object))
         };
-        objects.try_flatten().try_filter_map(move |object| ready(Ok(listed(object)))).err_into().boxed()
+        let objects = self.store.list(Some(&format!("{folder:02x}").into()));
+        objects.try_filter_map(move |object| ready(Ok(listed(object)))).err_into().boxed()
+    }
+
+    /// The objects of one blob, without its tenants' marks.
+    pub(super) async fn objects_of(&self, hash: &BlobHash) -> io::Result<Vec<Listed>> {
+        let mut objects = Vec::new();
+        for suffix in ["", RENEWED, HELD] {
+            let found = self.head(&(name(hash) + suffix)).await?;
+            objects
+                .extend(found.and_then(|found| Listed::of(hash.as_str(), found.meta.size, modified_ms(&found.meta))));
+        }
+        Ok(objects)
     }
 
     /// Removes a blob unless it was renewed after `before_ms`.
@@ -198,7 +268,7 @@ impl Bucket {
         let names: Vec<_> = [own.clone() + RENEWED, own.clone() + HELD, own].into_iter().chain(blob.marks()).collect();
         for name in names {
             match self.head(&name).await? {
-                Some(found) if modified_ms(&found) > before_ms => break,
+                Some(found) if modified_ms(&found.meta) > before_ms => break,
                 Some(_) => self.store.delete(&name.into()).await?,
                 None => {}
             }

@@ -107,7 +107,7 @@ pub(super) fn list(dir: PathBuf) -> impl Iterator<Item = io::Result<Listed>> {
     entries.filter_map(|entry| entry.and_then(|entry| listed(&entry)).transpose())
 }
 
-fn listed(entry: &fs::DirEntry) -> io::Result<Option<Listed>> {
+pub(super) fn listed(entry: &fs::DirEntry) -> io::Result<Option<Listed>> {
     let Some(metadata) = unless_missing(entry.metadata())? else { return Ok(None) };
     Ok(Listed::of(&entry.file_name().to_string_lossy(), metadata.len(), modified_ms(&metadata)?))
 }
@@ -164,7 +164,7 @@ pub(super) fn remove(dir: &Path, blob: &StoredBlob, before_ms: u64) -> io::Resul
     Ok(())
 }
 
-fn modified_ms(metadata: &Metadata) -> io::Result<u64> {
+pub(super) fn modified_ms(metadata: &Metadata) -> io::Result<u64> {
     let since = metadata.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
     Ok(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }

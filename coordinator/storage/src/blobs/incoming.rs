@@ -9,7 +9,7 @@ use tokio::io::AsyncWriteExt;
 
 /// The age at which the file of an unfinished upload counts as abandoned. No upload takes this long. A younger file
 /// might still be in use by another process that shares the directory.
-const ABANDONED: Duration = Duration::from_hours(24);
+pub(super) const ABANDONED: Duration = Duration::from_hours(24);
 
 /// The directory of unfinished uploads. It is inside the blob directory, because a rename must not cross file systems.
 pub(super) const INCOMING: &str = "incoming";

@@ -3,14 +3,21 @@
 //! Blobs are in a directory, or in a [`Bucket`]. With a bucket, the directory holds uploads until their hash is
 //! checked, and blobs that were stored in the directory before the bucket was configured can still be read. The worker
 //! of `longshore run` reads the directory itself. Other workers use HTTP, and can access only the blobs of their
-//! [`tenants`].
+//! [`tenants`]. Workers move large blobs to and from a bucket themselves ([`direct`]), and what they upload that way is
+//! [`unchecked`].
 
 mod bucket;
 mod bucket_http;
 mod dir;
+mod direct;
+mod folders;
 mod incoming;
 mod listed;
+mod multipart;
+mod presign;
+mod support;
 mod tenants;
+mod unchecked;
 mod upload;
 
 use std::io;
@@ -29,9 +36,11 @@ use tokio_util::io::ReaderStream;
 pub use self::bucket::Bucket;
 pub use self::dir::SHARED_BY;
 pub(crate) use self::dir::{HELD, OWNER, files, link_all, walk_failure};
+pub use self::folders::FoundBlob;
 pub(crate) use self::incoming::Incoming;
 pub(crate) use self::listed::is_mark;
 pub use self::listed::{Listed, StoredBlob};
+pub use self::multipart::EndedUpload;
 
 /// How many bytes are read at a time. Each read switches to a blocking thread, which is too expensive for small reads.
 const PIECE_BYTES: usize = 256 * 1024;
@@ -98,15 +107,18 @@ impl Blobs {
     /// Creates the directory and removes abandoned uploads. A blob may have at most `bytes_max` bytes.
     pub async fn open(dir: &Path, bucket: Option<Bucket>, bytes_max: u64) -> Result<Self, BlobError> {
         let blobs = Self { bucket, bytes_max, ..Self::without_uploads(dir) };
-        blobs.remove_abandoned_uploads().await?;
         if let Some(bucket) = &blobs.bucket {
             bucket.check().await?;
         }
+        blobs.remove_abandoned_uploads().await?;
         Ok(blobs)
     }
 
     /// Removes the partial uploads of killed processes, once they are a day old.
     pub async fn remove_abandoned_uploads(&self) -> Result<(), BlobError> {
+        if let Some(bucket) = &self.bucket {
+            bucket.abort_abandoned_uploads().await;
+        }
         let dir = self.dir.clone();
         Ok(blocking(move || incoming::remove_abandoned(&dir)).await?)
     }
@@ -152,15 +164,25 @@ impl Blobs {
     }
 
     /// Sets a blob's upload time to now, so that cleanups keep it for longer (P27). Returns its size in bytes, or
-    /// `None` if it does not exist.
+    /// `None` if it does not exist. The content may be wrong if a worker has uploaded it.
     pub async fn renew(&self, hash: &BlobHash) -> Result<Option<u64>, BlobError> {
         let _renewing = self.removing.read().await;
         match &self.bucket {
             // Look only in the bucket. A blob that is only in the local directory counts as missing and gets uploaded
             // again, because other coordinators may not have it.
-            Some(bucket) => Ok(bucket.renew(hash).await?),
+            Some(bucket) => Ok(bucket.renew(hash).await?.map(|object| object.meta.size)),
             None => Ok(self.in_dir(hash, |dir, hash| dir::renew(dir, hash, wall_ms())).await?),
         }
+    }
+
+    /// Like [`renew`](Self::renew), for a caller who relies on the content, for example by not uploading a copy of its
+    /// own. This may read the whole blob (P38).
+    pub async fn renew_intact(&self, hash: &BlobHash) -> Result<Option<u64>, BlobError> {
+        let Some(bucket) = &self.bucket else { return self.renew(hash).await };
+        let renewing = self.removing.read().await;
+        let Some(object) = bucket.renew(hash).await? else { return Ok(None) };
+        drop(renewing);
+        Ok(bucket.is_intact(hash, object.unchecked.as_ref()).await?.then_some(object.meta.size))
     }
 
     /// Protects a source blob against manual deletion, by making a hard link or a second copy.
@@ -171,7 +193,8 @@ impl Blobs {
         }
     }
 
-    /// A blob's bytes and size; `None` if it does not exist.
+    /// A blob's bytes and size; `None` if it does not exist. If a worker has uploaded the wrong content, the bytes end
+    /// early with an error.
     pub async fn read(
         &self,
         hash: &BlobHash,
@@ -198,6 +221,12 @@ impl Blobs {
 
     /// Removes a blob whose bytes no longer have its hash, so that the next upload replaces it.
     pub async fn verify(&self, hash: &BlobHash) -> Result<(), BlobError> {
+        if let Some(bucket) = &self.bucket
+            && let Some(object) = bucket.head(&listed::name(hash)).await?
+            && !bucket.is_intact(hash, object.unchecked.as_ref()).await?
+        {
+            return Ok(());
+        }
         let Some((mut pieces, bytes)) = self.read(hash).await? else { return Ok(()) };
         let mut hasher = blake3::Hasher::new();
         while let Some(piece) = pieces.next().await {

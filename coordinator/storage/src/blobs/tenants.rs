@@ -10,7 +10,7 @@ use super::listed::mark;
 use super::{BlobError, Blobs};
 
 impl Blobs {
-    /// Like [`renew`](Self::renew), but reports the blob as missing unless this tenant may use it.
+    /// Like [`renew_intact`](Self::renew_intact), but reports the blob as missing unless this tenant may use it.
     pub async fn renew_for(&self, tenant: &str, hash: &BlobHash) -> Result<Option<u64>, BlobError> {
         let name = mark(hash, tenant);
         let is_marked = if let Some(bucket) = &self.bucket {
@@ -19,7 +19,7 @@ impl Blobs {
             let file = self.dir.join(name);
             blocking(move || file.try_exists()).await?
         };
-        if is_marked { self.renew(hash).await } else { Ok(None) }
+        if is_marked { self.renew_intact(hash).await } else { Ok(None) }
     }
 
     /// Records that the tenant has uploaded the blob's content. The marker file is synced to disk, because a step's

@@ -53,7 +53,11 @@ impl Blobs {
         kind: BlobKind,
         bytes: impl Stream<Item = Result<Bytes, E>> + Unpin,
     ) -> Result<bool, BlobError> {
-        if self.renew(hash).await?.is_some() {
+        let stored = match kind {
+            BlobKind::Source => self.renew_intact(hash).await?,
+            BlobKind::Layer => self.renew(hash).await?,
+        };
+        if stored.is_some() {
             return Ok(false);
         }
         self.put_shown(hash, kind, bytes).await.map(|()| true)
@@ -77,7 +81,7 @@ impl Blobs {
     /// Stores a file that this process has written and hashed, as a [source](BlobKind::Source). All work on the
     /// directory goes through [`blocking`], so the simulator can schedule it.
     pub async fn put_file(&self, hash: &BlobHash, file: std::fs::File) -> Result<(), BlobError> {
-        if self.renew(hash).await?.is_some() {
+        if self.renew_intact(hash).await?.is_some() {
             return Ok(());
         }
         if let Some(bucket) = &self.bucket {
@@ -134,7 +138,7 @@ impl Blobs {
 
     async fn put_received(&self, received: Received) -> Result<(), BlobError> {
         let Received { incoming, mut file, hash } = received;
-        if self.renew(&hash).await?.is_some() {
+        if self.renew_intact(&hash).await?.is_some() {
             return Ok(());
         }
         match &self.bucket {

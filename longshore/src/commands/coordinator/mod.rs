@@ -76,6 +76,8 @@ fn config(args: &CoordinatorArgs, metrics: PrometheusHandle) -> Result<Config, F
     }
     let secrets = secrets::stored(args.secrets_key.as_deref())?;
     let Place { dir, postgres, bucket } = place(&args.place)?;
+    let bucket = shared_with_workers(bucket, args.s3_for_workers.as_deref())
+        .map_err(|reason| Failure::input(format!("--s3-for-workers: {reason}")))?;
     if args.strict_workers && tokens.is_empty() {
         return Err(Failure::input("--strict-workers needs tokens").hint("start the coordinator with --token"));
     }
@@ -102,6 +104,7 @@ fn config(args: &CoordinatorArgs, metrics: PrometheusHandle) -> Result<Config, F
         reserve: Some(Reserve::of(&dir)),
         retention: Some(Retention {
             keep_ms: args.keep,
+            sandboxes_ms: args.keep_sandboxes,
             keep_bytes: args.keep_bytes,
             count_snapshots: false,
             uploads_ms: args.keep_uploads,
@@ -109,6 +112,21 @@ fn config(args: &CoordinatorArgs, metrics: PrometheusHandle) -> Result<Config, F
         }),
         ..Config::new(args.fleet.prefix.clone(), store, dir.join(BLOB_DIR))
     })
+}
+
+/// Applies `--s3-for-workers`. An empty environment variable counts as unset. The error does not quote the value,
+/// which might hold a password (promise 8).
+fn shared_with_workers(bucket: Option<Bucket>, setting: Option<&str>) -> Result<Option<Bucket>, String> {
+    let is_endpoint = |url: &str| {
+        let is_http = url.starts_with("http://") || url.starts_with("https://");
+        is_http && !url.contains(['@', '?', '#']) && reqwest::Url::parse(url).is_ok()
+    };
+    match (bucket, setting.filter(|setting| !setting.is_empty())) {
+        (bucket, Some("off")) | (bucket @ None, None) => Ok(bucket),
+        (_, Some(url)) if !is_endpoint(url) => Err("use http://HOST:PORT, https://HOST or `off`".to_owned()),
+        (None, Some(_)) => Err("it needs --blobs s3://BUCKET".to_owned()),
+        (Some(bucket), endpoint) => bucket.open_to_workers(endpoint).map(Some),
+    }
 }
 
 /// Opens the TLS certificate, if one is configured. An empty environment variable counts as unset.
@@ -175,4 +193,22 @@ fn advertised_url(
 /// Parses the `--database` address. The error does not quote the address, which holds a password (promise 8).
 fn postgres_address(uri: &str) -> Result<PostgresAddress, Failure> {
     uri.parse().map_err(|reason: String| Failure::input(format!("--database or LONGSHORE_DATABASE: {reason}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn s3_for_workers_is_a_plain_url_or_off() {
+        let applied = |bucket, setting| shared_with_workers(bucket, Some(setting)).map(|bucket| bucket.is_some());
+        for setting in ["", "off", "http://s3:9000", "https://s3.example.com/"] {
+            assert_eq!(applied(Some(Bucket::in_memory()), setting), Ok(true), "{setting}");
+        }
+        for setting in ["on", "s3:9000", "s3://bucket", "http://", "https://key:hunter2@s3", "https://s3?a=b"] {
+            assert!(applied(Some(Bucket::in_memory()), setting).is_err_and(|error| !error.contains("hunter2")));
+        }
+        assert_eq!(applied(None, "off"), Ok(false));
+        assert_eq!(applied(None, "http://s3:9000"), Err("it needs --blobs s3://BUCKET".to_owned()));
+    }
 }

@@ -1,5 +1,7 @@
 //! Checks, downloads and uploads blobs. A tenant may use the blobs that it has uploaded or that its steps have
-//! produced.
+//! produced. With S3, workers move large blobs by [`signed`] addresses instead.
+
+pub(crate) mod signed;
 
 use std::sync::Arc;
 
@@ -47,17 +49,28 @@ pub(crate) async fn get(
     hash: Named,
     options: Result<Query<Options>, QueryRejection>,
 ) -> Result<Response, ApiError> {
-    // Authenticate the worker before validating the hash. A worker tests its credentials by requesting an invalid hash,
-    // so an authentication error must take precedence.
-    let pass = service.require_pass(worker_pass(&headers)).await?;
-    let Path(hash) = hash?;
-    if let Some(pass) = pass {
-        service.check_need(&pass, &hash, || sessions.need(&pass.worker, &hash)).await?;
-    }
+    let hash = readable(&service, &sessions, &headers, hash).await?;
     if options?.verify {
         service.blobs.verify(&hash).await?;
     }
     download(&service, &hash, ANY_BYTES).await
+}
+
+/// The requested blob, if the worker may read it (P33).
+async fn readable(
+    service: &Service,
+    sessions: &Sessions,
+    headers: &HeaderMap,
+    hash: Named,
+) -> Result<BlobHash, ApiError> {
+    // Authenticate the worker before validating the hash. A worker tests its credentials by requesting an invalid hash,
+    // so an authentication error must take precedence.
+    let pass = service.require_pass(worker_pass(headers)).await?;
+    let Path(hash) = hash?;
+    if let Some(pass) = pass {
+        service.check_need(&pass, &hash, || sessions.need(&pass.worker, &hash)).await?;
+    }
+    Ok(hash)
 }
 
 /// Streams a blob. The calling handler must have checked access to it.
