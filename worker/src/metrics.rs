@@ -46,6 +46,7 @@ pub(crate) const TRANSFER_RETRIES: &str = "longshore_worker_transfer_retries_tot
 pub(crate) const EVICTIONS: &str = "longshore_worker_evictions_total";
 pub(crate) const DISK_FULL: &str = "longshore_worker_disk_full";
 pub(crate) const TOKEN_REFUSED: &str = "longshore_worker_token_refused";
+pub(crate) const BUCKET_UNREACHABLE: &str = "longshore_worker_bucket_unreachable";
 pub(crate) const DISK_BYTES: &str = "longshore_worker_disk_bytes";
 pub(crate) const DISK_INODES: &str = "longshore_worker_disk_inodes";
 pub(crate) const SOURCES: &str = "longshore_worker_source_cache_total";
@@ -222,6 +223,11 @@ pub const METRICS: &[MetricDoc] = &[
     gauge(
         TOKEN_REFUSED,
         "1 while the worker accepts no steps because the coordinator rejects the worker's token.",
+        &[],
+    ),
+    gauge(
+        BUCKET_UNREACHABLE,
+        "1 while the worker sends large blobs through the coordinator because it cannot use the S3 bucket.",
         &[],
     ),
     counter(

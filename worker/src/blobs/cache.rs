@@ -15,7 +15,8 @@ use longshore_protocol::job::Source;
 use longshore_protocol::process::{blocking, wall_ms};
 
 use crate::metrics::{SOURCE_BYTES, SOURCES};
-use crate::remote::store::{BlobStore, open_intact};
+use crate::remote::dir::open_intact;
+use crate::remote::store::BlobStore;
 use crate::remote::{Download, RemoteError};
 
 /// The maximum number of cached blobs. Each download lists the directory, which takes a few milliseconds with this many
@@ -62,7 +63,7 @@ impl Cache {
             return Ok(kept);
         }
         let saved = match self.create(source.bytes).await {
-            Ok((file, path)) => self.save(file, path, store.get(&source.blob).await?, source).await,
+            Ok((file, path)) => self.save(file, path, store.get_sized(&source.blob, source.bytes).await?, source).await,
             Err(error) => Err(error),
         };
         count(if saved.is_ok() { "miss" } else { "bypass" });

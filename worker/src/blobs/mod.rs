@@ -96,7 +96,7 @@ impl Blobs {
         {
             return Ok(file.chunks().err_into().boxed());
         }
-        self.store.get(&source.blob).await
+        self.store.get_sized(&source.blob, source.bytes).await
     }
 }
 

@@ -1,5 +1,6 @@
 //! Checks that the coordinator still accepts the worker's token, so that a rejected token is noticed before a step
-//! fails. Also fetches the worker's pass (its proof of identity) and its pool's rules (P33).
+//! fails. Also fetches the worker's pass (its proof of identity) and its pool's rules (P33), and probes a bucket that
+//! could not be used (P38).
 
 use std::sync::Arc;
 
@@ -19,6 +20,7 @@ pub(super) async fn run<E: Engine>(context: Arc<Context<E>>) {
             let pause = if is_urgent { config.heartbeat } else { config.lease };
             sleep(pause).await;
             context.check_token().await;
+            store.probe_bucket().await;
         }
     };
     context.shutdown.stopped.run_until_cancelled(Box::pin(asking)).await;

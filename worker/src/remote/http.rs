@@ -16,7 +16,7 @@ use super::{Content, Download, RemoteError, Upload};
 pub(super) const CONNECT_MAX: Duration = Duration::from_secs(10);
 
 /// A server that neither reads nor sends for this long is considered dead.
-const SILENCE_MAX: Duration = Duration::from_mins(1);
+pub(super) const SILENCE_MAX: Duration = Duration::from_mins(1);
 
 /// The slowest speed at which a server is assumed to store an upload after receiving its last byte. The response
 /// timeout is extended accordingly.

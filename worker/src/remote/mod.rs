@@ -1,7 +1,10 @@
 //! Clients for the places where all hosts share blobs: the coordinator's [`store`], or an OCI [`registry`]. Calls do
 //! not retry, but a [`RemoteError`] says whether a retry could help. A worker proves its identity to the coordinator
-//! with a [`pass`].
+//! with a [`pass`]. If the store is in S3, large blobs go straight to and from its [`bucket`].
 
+mod api;
+mod bucket;
+pub(crate) mod dir;
 mod http;
 pub(crate) mod pass;
 pub(crate) mod registry;

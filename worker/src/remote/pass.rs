@@ -1,5 +1,7 @@
 //! Proves to the coordinator who this worker is, and learns what its pool allows (P33).
 
+use std::sync::Arc;
+
 use longshore_protocol::pass::{PassAnswer, PassRequest};
 use longshore_protocol::policy::PoolRules;
 use longshore_protocol::secret::{PrivateKey, SecretValue};
@@ -10,11 +12,13 @@ use reqwest::StatusCode;
 use super::{RemoteError, collect, http};
 use crate::config::Relay;
 
-/// The worker's pass (its proof of identity) and its pool's rules, as last received from the coordinator.
+/// The worker's pass (its proof of identity) and its pool's rules, as last received from the coordinator. Clones
+/// share them.
+#[derive(Clone)]
 pub(crate) struct Pass {
     client: reqwest::Client,
     coordinator: Relay,
-    answer: Mutex<Option<Answer>>,
+    answer: Arc<Mutex<Option<Answer>>>,
 }
 
 #[derive(Default)]
@@ -25,7 +29,7 @@ struct Answer {
 
 impl Pass {
     pub(super) fn new(client: reqwest::Client, coordinator: Relay) -> Self {
-        Self { client, coordinator, answer: Mutex::default() }
+        Self { client, coordinator, answer: Arc::default() }
     }
 
     /// Renews the worker's pass, which proves its identity to the coordinator. If no coordinator responds, nothing

@@ -1,18 +1,20 @@
 //! The coordinator's blob store, over HTTP or in its directory.
 
-use std::fs::{self, File};
-use std::io::{self, Write as _};
-use std::path::{Path, PathBuf};
+use std::fs::File;
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use longshore_engine::scratch::Section;
 use longshore_protocol::BlobHash;
-use longshore_protocol::pass::PASS_HEADER;
 use longshore_protocol::process::{blocking, wall_ms, watch};
 use longshore_protocol::secret::SecretValue;
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
 
+use super::api::Api;
+use super::bucket::Bucket;
+use super::dir::{open_intact, write};
 use super::pass::Pass;
 use super::{Content, Download, RemoteError, Upload, http};
 use crate::config::{BlobSource, Relay};
@@ -27,12 +29,17 @@ const HELD: &str = "held";
 
 /// A client for the blob store, in which blobs are named by their blake3 hash.
 pub(crate) struct BlobStore {
-    source: BlobSource,
-    client: reqwest::Client,
+    way: Way,
     /// Whether the coordinator refuses our token. Every step that needs a blob would fail.
     pub(crate) refused: watch::Sender<bool>,
     /// The worker's proof of identity (P33). `None` if the worker has no HTTP address for a coordinator.
     pub(crate) pass: Option<Pass>,
+}
+
+/// How the store is reached.
+enum Way {
+    Dir(PathBuf),
+    Http { api: Api, bucket: Arc<Bucket> },
 }
 
 /// How one blob is reached.
@@ -61,22 +68,33 @@ impl BlobStore {
         // another server.
         let client = client.redirect(reqwest::redirect::Policy::none()).connect_timeout(http::CONNECT_MAX).build();
         let client = client.map_err(|error| unusable(error.to_string()))?;
-        let pass = coordinator.map(|coordinator| Pass::new(client.clone(), coordinator));
-        Ok(Self { source, client, refused: watch::Sender::new(false), pass })
+        let api = coordinator.map(|coordinator| {
+            let pass = Pass::new(client.clone(), coordinator.clone());
+            Api { client, coordinator, pass }
+        });
+        let pass = api.as_ref().map(|api| api.pass.clone());
+        let way = match source {
+            BlobSource::Dir(dir) => Way::Dir(dir),
+            BlobSource::Http { .. } => {
+                let api = api.expect("this source names a coordinator");
+                Way::Http { bucket: Arc::new(Bucket::new(api.clone())), api }
+            }
+        };
+        Ok(Self { way, refused: watch::Sender::new(false), pass })
     }
 
     /// Checks whether the coordinator accepts the worker's token. If no coordinator answers, [`refused`](Self::refused)
     /// stays as it is.
     pub(crate) async fn check_token(&self) {
-        let BlobSource::Http { coordinator, token } = &self.source else { return };
+        let Way::Http { api, .. } = &self.way else { return };
         // Skip the check for a worker that has no token and was never refused. It might be intended for steps that need
         // no blobs.
-        if token.is_none() && !*self.refused.borrow() {
+        if api.coordinator.token.is_none() && !*self.refused.borrow() {
             return;
         }
         // Request an invalid hash on purpose. Every version of the coordinator checks the token first, and then rejects
         // the hash without looking at any blob.
-        let answer = self.send(self.request(Method::GET, coordinator, token.as_deref(), "-"), None).await;
+        let answer = self.send(api.request(Method::GET, "blobs/-"), None).await;
         if answer.is_ok_and(|answer| answer.status() == StatusCode::BAD_REQUEST) {
             self.set_refused(false);
         }
@@ -84,7 +102,7 @@ impl BlobStore {
 
     /// Whether the worker has a token that is not known to be refused.
     pub(crate) fn can_get_pass(&self) -> bool {
-        matches!(self.source, BlobSource::Http { token: Some(_), .. }) && !*self.refused.borrow()
+        matches!(&self.way, Way::Http { api, .. } if api.coordinator.token.is_some()) && !*self.refused.borrow()
     }
 
     async fn send(&self, request: RequestBuilder, content: Option<&Content>) -> Result<Response, RemoteError> {
@@ -120,6 +138,16 @@ impl BlobStore {
         }
     }
 
+    /// Like [`get`](Self::get), but a large blob comes straight from the bucket if possible (P38).
+    pub(crate) async fn get_sized(&self, hash: &BlobHash, bytes: u64) -> Result<Download, RemoteError> {
+        if let Way::Http { bucket, .. } = &self.way
+            && let Some(download) = Box::pin(bucket.download(hash, bytes)).await
+        {
+            return Ok(download);
+        }
+        self.get(hash).await
+    }
+
     /// Opens a blob for reading. The caller checks the hash.
     pub(crate) async fn get(&self, hash: &BlobHash) -> Result<Download, RemoteError> {
         match self.place(Method::GET, hash) {
@@ -136,6 +164,9 @@ impl BlobStore {
 
     /// Uploads one blob of a snapshot. The store may refuse the blob if it is low on space.
     pub(crate) async fn put(&self, hash: &BlobHash, content: &Content) -> Result<(), RemoteError> {
+        if self.put_in_bucket(hash, content, None).await {
+            return Ok(());
+        }
         match self.place(Method::PUT, hash) {
             Place::Request(request) => {
                 http::check(self.send(request.query(&[("layer", true)]), Some(content)).await?).map(drop)
@@ -155,6 +186,9 @@ impl BlobStore {
         hash: &BlobHash,
         content: Content,
     ) -> Result<Stored, RemoteError> {
+        if self.put_in_bucket(hash, &content, Some(tenant)).await {
+            return Ok(Stored::Whole);
+        }
         match self.place(Method::PUT, hash) {
             Place::Request(request) => match self.send(request.query(&[("made_by", tenant)]), Some(&content)).await? {
                 answer if answer.status() == StatusCode::PAYLOAD_TOO_LARGE => Ok(Stored::TooLarge),
@@ -166,18 +200,39 @@ impl BlobStore {
         }
     }
 
+    /// Sends a large file straight to the bucket if possible (P38), and returns whether the blob is stored. Summaries
+    /// and test reports are in memory and never go that way, because the coordinator reads them before it has seen all
+    /// of their bytes.
+    async fn put_in_bucket(&self, hash: &BlobHash, content: &Content, made_by: Option<&str>) -> bool {
+        let (Way::Http { bucket, .. }, Content::File(file)) = (&self.way, content) else { return false };
+        Box::pin(bucket.upload(hash, file, made_by)).await
+    }
+
+    /// Whether [`put`](Self::put) would send a large file straight to the bucket.
+    pub(crate) async fn has_bucket_for_uploads(&self) -> bool {
+        let Way::Http { bucket, .. } = &self.way else { return false };
+        bucket.takes_uploads().await
+    }
+
+    /// Finds out whether a bucket that could not be used can be used now. Does nothing soon after a failure.
+    pub(crate) async fn probe_bucket(&self) {
+        if let Way::Http { bucket, .. } = &self.way {
+            bucket.probe_if_due().await;
+        }
+    }
+
     /// Whether [`post`](Self::post) can be used. It cannot if the store is a local directory, which needs a blob's name
     /// in advance.
     pub(crate) fn takes_streams(&self) -> bool {
-        matches!(self.source, BlobSource::Http { .. })
+        matches!(self.way, Way::Http { .. })
     }
 
     /// Uploads a layer, which the coordinator stores under the hash of what arrives.
     pub(crate) async fn post(&self, bytes: Upload) -> Result<(), RemoteError> {
-        let BlobSource::Http { coordinator, token } = &self.source else {
+        let Way::Http { api, .. } = &self.way else {
             return Err(RemoteError::Refused("a blob directory takes no streams".to_owned()));
         };
-        let request = self.request(Method::POST, coordinator, token.as_deref(), "layers");
+        let request = api.request(Method::POST, "blobs/layers");
         http::check(http::upload(request, bytes).await?).map(drop)
     }
 
@@ -194,57 +249,11 @@ impl BlobStore {
     }
 
     fn place(&self, method: Method, hash: &BlobHash) -> Place {
-        match &self.source {
-            BlobSource::Dir(dir) => {
+        match &self.way {
+            Way::Dir(dir) => {
                 Place::File { path: dir.join(&hash.as_str()[..2]).join(hash.as_str()), incoming: dir.join(INCOMING) }
             }
-            BlobSource::Http { coordinator, token } => {
-                Place::Request(Box::new(self.request(method, coordinator, token.as_deref(), hash.as_str())))
-            }
+            Way::Http { api, .. } => Place::Request(Box::new(api.request(method, &format!("blobs/{hash}")))),
         }
-    }
-
-    fn request(&self, method: Method, coordinator: &str, token: Option<&str>, name: &str) -> RequestBuilder {
-        let mut request = self.client.request(method, format!("{}/v1/blobs/{name}", coordinator.trim_end_matches('/')));
-        if let Some(SecretValue(pass)) = self.pass.as_ref().and_then(Pass::text) {
-            request = request.header(PASS_HEADER, pass);
-        }
-        match token {
-            Some(token) => request.bearer_auth(token),
-            None => request,
-        }
-    }
-}
-
-/// Opens a file if its content matches `hash`, and deletes the file otherwise. This call blocks.
-pub(crate) fn open_intact(path: &Path, hash: &BlobHash) -> Option<Section> {
-    let file = Section::of(File::open(path).ok()?).ok()?;
-    if BlobHash::finish(blake3::Hasher::new().update_reader(file.clone()).ok()?) == *hash {
-        return Some(file);
-    }
-    let removed = fs::remove_file(path).is_ok();
-    tracing::warn!(blob = %hash, removed, "a blob is damaged");
-    None
-}
-
-/// Writes a blob into the store's directory. Syncs the content to disk before giving the file its name, because a blob
-/// that exists is never uploaded again.
-fn write(incoming: &Path, path: &Path, content: Content) -> io::Result<()> {
-    path.parent().into_iter().chain([incoming]).try_for_each(fs::create_dir_all)?;
-    let mut file = tempfile::NamedTempFile::new_in(incoming)?;
-    match content {
-        Content::Memory(bytes) => file.write_all(&bytes),
-        Content::File(mut from) => io::copy(&mut from, &mut file).map(drop),
-    }?;
-    file.as_file().sync_all()?;
-    file.persist(path)?;
-    // Sync two levels of directories, because the blob's own directory might be new too.
-    path.ancestors().skip(1).take(2).try_for_each(|dir| File::open(dir)?.sync_all())
-}
-
-impl From<io::Error> for RemoteError {
-    fn from(error: io::Error) -> Self {
-        let reason = format!("the blob directory: {error}");
-        if error.kind() == io::ErrorKind::NotFound { Self::Missing(reason) } else { Self::Refused(reason) }
     }
 }

@@ -27,7 +27,7 @@ impl Target<'_> {
 
     pub(super) async fn get(&self, blob: &Descriptor) -> Result<Download, RemoteError> {
         match self {
-            Self::Store(store) => store.get(&blob.annotations.blake3).await,
+            Self::Store(store) => store.get_sized(&blob.annotations.blake3, blob.size).await,
             Self::Registry(registry) => registry.get_blob(&blob.digest).await,
         }
     }
