@@ -7,9 +7,12 @@
 #   setup.sh chaos   what demo needs, and postgres
 #   setup.sh fleet   what demo needs, an image registry, moto as an S3 server, and what examples/ci.yaml needs:
 #                    postgres, crane and some Python packages
+#   setup.sh seaweedfs
+#                    an S3 server that checks signatures; prints its path. Needs weed in the PATH, or micromamba
 #   setup.sh human-eval
 #                    the PyPI package of that name and pandas, for the fleet's rows that run examples/batch
-#   setup.sh bench   what web needs, an image registry, Gitea, perf, gVisor, a newer Docker Engine, and Python wheels and Django
+#   setup.sh bench   what web needs, an image registry, Gitea, SeaweedFS, perf, faketime, gVisor, a newer Docker Engine,
+#                    and Python wheels and Django
 #   setup.sh web     what demo needs, Chromium, nginx, cargo-nextest, Maven with Surefire, axe-core, and the Python
 #                    packages of tests/web
 #   setup.sh security
@@ -72,6 +75,7 @@ axe_version=4.14.2
 biome_version=2.6.13
 ruff_version=0.17.8
 moto_version=5.2.7
+seaweedfs_version=4.18
 crane_version=0.21.6
 pg8000_version=1.31.8 # as in examples/ci.yaml
 human_eval_version=1.0.3 # as in examples/batch/fetch.py
@@ -117,6 +121,7 @@ END
     if [ "$1" = forge ]; then echo 'have git-lfs        | git-lfs'; fi
     if [[ $1 =~ ^(security|forge|compose)$ ]]; then echo 'have ssh            | openssh-client'; fi
     if [ "$1" = hosts ]; then printf '%s\n' 'have faketime | faketime' 'have node | nodejs' 'have strace | strace'; fi
+    if [ "$1" = bench ]; then echo 'have faketime | faketime'; fi
     if [ "$1" = packages ]; then echo 'have systemd-analyze| systemd'; fi
     if [ "$1" = web ]; then printf '%s\n' 'have mvn | maven' 'have javac | default-jdk-headless'; fi
     if [ "$1" = kernel ]; then printf '%s\n' 'have qemu-system-x86_64 | qemu-system-x86' 'have mke2fs | e2fsprogs'; fi
@@ -310,6 +315,13 @@ install_gitea() (
     take_turn gitea
     have gitea || [ -x "$cache/bin/gitea" ] || from_conda gitea "$gitea_version" gitea ||
         die "needs gitea in the PATH (https://about.gitea.com/products/gitea/), or micromamba, to install it from conda-forge"
+)
+
+# Unlike moto, SeaweedFS checks signatures. Debian does not package it.
+install_seaweedfs() (
+    take_turn weed
+    have weed || from_conda seaweedfs "$seaweedfs_version" weed ||
+        die "needs SeaweedFS's weed in the PATH (https://github.com/seaweedfs/seaweedfs), or micromamba, to install it from conda-forge"
 )
 
 install_gitea_runner() {
@@ -544,7 +556,7 @@ case ${1:-} in
         if [ "$1" = charts ]; then install_helm; install_moto; fi
         if [ "$1" = fleet ]; then install_moto; install_crane; download_ci_packages; fi
         if [[ $1 =~ ^(bench|web)$ ]]; then install_python_packages web; fi
-        if [ "$1" = bench ]; then download_bench_packages; fi
+        if [ "$1" = bench ]; then download_bench_packages; install_seaweedfs; fi
         if [[ $1 =~ ^(bench|docker)$ ]]; then "$root/scripts/newer-dockerd.sh" >/dev/null; fi
         if [ "$1" = web ]; then install_nextest; download_surefire; fi
         if [[ $1 =~ ^(security|forge|scores|docker|charts|dashboards)$ ]]; then install_python_packages "$1"; fi
@@ -569,6 +581,7 @@ case ${1:-} in
         install_integration python harbor
         install_docker_of_sid
         ;;
+    seaweedfs) install_seaweedfs; command -v weed ;;
     interpreter) "$root/scripts/setup.sh" sandboxes; install_python_packages sandboxes-interpreter ;;
     oldest-sdk) "$root/scripts/setup.sh" sandboxes; install_python_packages sandboxes-oldest ;;
     python)

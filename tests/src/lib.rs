@@ -51,6 +51,7 @@ pub mod process;
 pub mod proxy;
 pub mod rows;
 pub mod run;
+pub mod s3;
 pub mod store_contract;
 
 pub use builder::FleetBuilder;

@@ -1,6 +1,8 @@
 //! An HTTP proxy in front of a registry or a blob store. It breaks the requests that a test asks it to.
 
 use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
@@ -8,12 +10,16 @@ use tokio::net::tcp::WriteHalf;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio_util::io::InspectReader;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::wait::within_patience;
 
 /// The offset at which a body is cut off or stalled. It is larger than any manifest, and smaller than a layer of 1 MB.
 const MIDDLE_BYTES: u64 = 256 * 1024;
+
+/// The size of one read. With smaller reads, the proxy would be the bottleneck for a large blob.
+const BUFFER_BYTES: usize = 256 * 1024;
 
 /// The head of a registry's response to a client that has not logged in.
 pub const UNAUTHORIZED: &str = "401 Unauthorized\r\nWWW-Authenticate: Basic realm=\"test\"";
@@ -56,6 +62,7 @@ struct ProxyState {
     holding: bool,
     authorization: Option<String>,
     requests: Vec<(String, Instant)>,
+    bytes: Arc<AtomicU64>,
 }
 
 impl Proxy {
@@ -105,6 +112,11 @@ impl Proxy {
     pub fn requests(&self) -> Vec<(String, Instant)> {
         self.state.borrow().requests.clone()
     }
+
+    /// How many bytes of requests and responses have arrived so far.
+    pub fn bytes(&self) -> u64 {
+        self.state.borrow().bytes.load(Ordering::Relaxed)
+    }
 }
 
 async fn accept(listener: TcpListener, server: String, state: watch::Sender<ProxyState>) {
@@ -119,7 +131,11 @@ async fn accept(listener: TcpListener, server: String, state: watch::Sender<Prox
 /// Serves one request.
 async fn serve(mut client: TcpStream, server: String, state: watch::Sender<ProxyState>) -> io::Result<()> {
     let (from_client, mut to_client) = client.split();
-    let mut from_client = BufReader::new(from_client);
+    let bytes = Arc::clone(&state.borrow().bytes);
+    let count = |read: &[u8]| {
+        bytes.fetch_add(read.len() as u64, Ordering::Relaxed);
+    };
+    let mut from_client = BufReader::with_capacity(BUFFER_BYTES, InspectReader::new(from_client, count));
     let head = read_head(&mut from_client).await?;
     if let Some(status) = refusal(&head, &state).await {
         to_client
@@ -132,7 +148,7 @@ async fn serve(mut client: TcpStream, server: String, state: watch::Sender<Proxy
     let mut server = TcpStream::connect(server).await?;
     let (from_server, to_server) = server.split();
     let answer = async {
-        let mut from_server = BufReader::new(from_server);
+        let mut from_server = BufReader::with_capacity(BUFFER_BYTES, InspectReader::new(from_server, count));
         forward(&read_head(&mut from_server).await?, from_server, to_client, Direction::Download, &state).await
     };
     tokio::try_join!(answer, forward(&head, from_client, to_server, Direction::Upload, &state)).map(drop)
