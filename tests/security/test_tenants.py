@@ -69,7 +69,7 @@ def test_no_route_shows_or_changes_anothers_run(fleet, record_property):
         assert answer.status_code == 404, (method, path, answer.text)
         assert fleet.api(method, path + "?tenant=red", fleet.blue).status_code == 403
     assert fleet.api("GET", f"/runs/{fleet.of_red.id[-8:]}", fleet.blue).status_code == 404
-    for path in ["/v1/runs", "/v1/snapshots", "/v1/secrets", "/", "/workers"]:
+    for path in ["/v1/runs", "/v1/snapshots", "/v1/secrets", "/v1/queue", "/", "/queue", "/workers"]:
         text = fleet.api("GET", path, fleet.blue).text
         assert fleet.of_red.id not in text and "KEY" not in text
     for path in ["/v1/audit", "/v1/policy", "/v1/tokens", "/v1/webhooks"]:

@@ -28,13 +28,13 @@ pub async fn forward(State(forwarder): State<Option<Forwarder>>, request: Reques
     let Some(forwarder) = forwarder else { return next.run(request).await };
     let service = &forwarder.service;
     let needs_leader = match request.uri().path() {
-        "/v1/workers" | "/v1/capabilities" | "/v1/snapshots" | "/workers" | "/signed-in" => true,
+        "/v1/workers" | "/v1/queue" | "/v1/capabilities" | "/v1/snapshots" | "/queue" | "/signed-in" => true,
         // With `--strict-workers`, forward downloads, because only the leader knows which blobs a worker is allowed to
         // read.
         path if path.starts_with("/v1/blobs/") => service.strict_workers && request.method() == Method::GET,
         // Forward these pages of the web UI, because only the leader knows a step's position in the queue, and the
         // names of the workers' hosts.
-        path if path.starts_with("/runs/") || path.starts_with("/sandboxes") => true,
+        path if ["/runs/", "/sandboxes", "/workers"].iter().any(|page| path.starts_with(page)) => true,
         _ => !request.method().is_safe(),
     };
     if !needs_leader || request.extensions().get::<AnswerHere>().is_some() || request.headers().contains_key(FORWARDED)
@@ -86,7 +86,7 @@ pub async fn forward(State(forwarder): State<Option<Forwarder>>, request: Reques
 
 /// Waits until `leader` is no longer the leader. A forwarded request uses this to stop waiting for a frozen leader.
 /// Unlike a short timeout, it does not cut off requests that are merely slow, such as a cleanup.
-async fn until_replaced(service: &Service, leader: &str) {
+pub(crate) async fn until_replaced(service: &Service, leader: &str) {
     loop {
         tokio::time::sleep(ANSWER_MAX).await;
         if service.other_leader().await.is_none_or(|current| current != leader) {

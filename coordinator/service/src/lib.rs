@@ -10,7 +10,7 @@
 //! * Starting runs: [`blobs`] receives uploads, [`policy`] checks pipelines, and [`submit`] accepts them.
 //! * Existing runs: [`runs`] finds, cancels, retries and approves them. [`results`] reads their data rows, [`reports`]
 //!   reads their test reports, and [`debug`] starts debug sessions.
-//! * Administration: `workers`, [`secrets`], `webhooks` and `cleanup`.
+//! * Administration: `workers`, `queue`, [`secrets`], `webhooks` and `cleanup`.
 //! * Shared helpers: `error`, [`paging`] and [`warnings`].
 
 pub mod audit;
@@ -22,6 +22,7 @@ mod error;
 pub mod paging;
 mod passes;
 pub mod policy;
+mod queue;
 pub mod reports;
 mod repositories;
 pub mod results;

@@ -20,6 +20,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use crate::error::ServiceError;
+use crate::queue::RecentQueue;
 
 /// How many pipeline files are planned at once. Each needs a CPU core, and disk space for its unpacked archive and
 /// packed sources.
@@ -51,6 +52,7 @@ pub struct Service {
     pub(crate) excerpts: Arc<Excerpts>,
     /// Limits how many pipeline files are planned at once.
     pub(crate) planning: Arc<Semaphore>,
+    pub(crate) recent_queue: RecentQueue,
     /// The connection to the driver. It is `None` when the service only reads the database file of a past run.
     pub live: Option<Live>,
 }
@@ -96,6 +98,7 @@ impl Service {
             url: Arc::default(),
             excerpts: Arc::default(),
             planning: Arc::new(Semaphore::new(PLANNING_MAX)),
+            recent_queue: RecentQueue::default(),
             live: None,
         }
     }

@@ -3,9 +3,9 @@
 //! A page calls the same [`Service`] as the API, with the same [`Caller`](longshore_service::caller::Caller). Its
 //! buttons are plain forms.
 //!
-//! * [`runs`], [`run`], [`step`], [`rows`], [`matrix`], [`trend`], [`repositories`], [`sandboxes`], [`workers`],
-//!   [`submit`] and [`reference`] are the pages, [`session`] and [`forge_sign_in`] sign in and out, and a
-//!   [`badge`] is embedded in other sites;
+//! * [`runs`], [`run`], [`step`], [`rows`], [`matrix`], [`trend`], [`repositories`], [`sandboxes`], [`queue`],
+//!   [`workers`] with their [`worker_table`], [`submit`] and [`reference`] are the pages, [`session`] and
+//!   [`forge_sign_in`] sign in and out, and a [`badge`] is embedded in other sites;
 //! * a run's pages share a [`frame`], and lead to its other [`tabs`]; a log has the [`step_list`] beside it, and a
 //!   [`test_list`]; a [`row`] and a [`comparison`] show an [`answer`], and a sandbox its [`commands`];
 //! * [`progress`], [`failures`] and [`table`] are what rows and matrices have in common;
@@ -29,6 +29,7 @@ mod job;
 mod markdown;
 mod matrix;
 mod progress;
+mod queue;
 mod reference;
 mod render;
 mod repositories;
@@ -50,6 +51,7 @@ mod test_list;
 mod timeline;
 mod trend;
 mod usual;
+mod worker_table;
 mod workers;
 
 use std::sync::Arc;
@@ -113,7 +115,9 @@ pub fn router(
         .route("/repositories/{id}/approvals", post(repositories::approve))
         .route("/sandboxes", get(sandboxes::list))
         .route("/sandboxes/{id}", get(sandboxes::show))
+        .route("/queue", get(queue::show))
         .route("/workers", get(workers::list))
+        .route("/workers/{worker}", get(workers::show))
         .route("/workers/{worker}/drain", post(workers::drain::<true>))
         .route("/workers/{worker}/undrain", post(workers::drain::<false>))
         .route("/api", get(reference::show))

@@ -73,7 +73,10 @@ static TEMPLATES: LazyLock<Environment<'static>> = LazyLock::new(|| {
         "event.html",
         "events.html",
         "sandboxes.html",
+        "queue.html",
+        "fleet.html",
         "workers.html",
+        "worker.html",
         "submit.html",
         "sign-in.html",
         "reference.html"

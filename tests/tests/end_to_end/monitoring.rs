@@ -55,7 +55,7 @@ async fn metrics_workers_and_the_page_name_the_version_that_the_program_prints()
     let workers = longshore(&["workers", "--coordinator", &fleet.url("")]);
     assert!(workers.trim_end().ends_with(&format!(" {version}")), "{workers}");
     let workers = page(&fleet.url("/workers")).await;
-    for text in [format!("version {version}<"), format!("Longshore {version}</footer>")] {
+    for text in [format!("dim\">{version}\n"), format!("Longshore {version}</footer>")] {
         assert!(workers.contains(&text), "{text} is not in {workers}");
     }
     fleet.check_and_stop().await;
