@@ -83,6 +83,8 @@ coordinator:
   publicUrl: ""
   # Deletes runs after this time, such as `30d`. If empty, runs have no age limit.
   keep: ""
+  # Deletes the runs of ended sandboxes after this time, such as `1d`. If empty, they are kept like other runs.
+  keepSandboxes: ""
   # Deletes the oldest runs when all runs together exceed this size, such as `15GiB`. If empty, there is no size limit.
   keepBytes: ""
   # Keeps sources, outputs, layers and logs in `s3://BUCKET/PREFIX`. Set the `AWS_*` variables in `extraEnv`. With both

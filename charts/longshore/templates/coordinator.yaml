@@ -102,6 +102,10 @@ spec:
             - name: LONGSHORE_KEEP
               value: {{ quote . }}
             {{- end }}
+            {{- with .Values.coordinator.keepSandboxes }}
+            - name: LONGSHORE_KEEP_SANDBOXES
+              value: {{ quote . }}
+            {{- end }}
             {{- with .Values.coordinator.keepBytes }}
             - name: LONGSHORE_KEEP_BYTES
               value: {{ quote . }}

@@ -7,5 +7,6 @@ secrets: {key: a-key-of-at-least-thirty-two-characters}
 coordinator:
   replicas: 2
   keep: 30d
+  keepSandboxes: 1d
   keepBytes: 15GiB
   persistence: {size: 100Gi, storageClass: nfs}
