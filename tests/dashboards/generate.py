@@ -30,7 +30,8 @@ HEIGHTS = {"stat": 4, "timeseries": 8, "heatmap": 8}
 
 
 def expand(query: str) -> str:
-    """`p95(HISTOGRAM) by (LABEL)` is a quantile, `[$r]` Grafana's interval, `max(leader(GAUGE))` the leader's value.
+    """`p95(HISTOGRAM) by (LABEL)` is a quantile, `mean(HISTOGRAM)` the mean if there are observations, `[$r]` Grafana's
+    interval, and `max(leader(GAUGE))` the leader's value.
 
     A standby may hold old values. `max` is safer than `sum`: a leader that was frozen claims to lead for a moment.
     """
@@ -41,6 +42,7 @@ def expand(query: str) -> str:
         return f"histogram_quantile({int(percent) / 100}, sum by ({labels}) (rate({name}_bucket{selector}[$r])))"
 
     query = re.sub(r"\bp(\d\d)\((\w+)(\{.*?\})?\)(?: by \((\w+)\))?", quantile, query)
+    query = re.sub(r"\bmean\((\w+)\)", r"sum(rate(\1_sum[$r])) / (sum(rate(\1_count[$r])) > 0)", query)
     query = re.sub(r"\(leader\((.*?)\)\)", r"(\1 and on (instance) longshore_leader == 1)", query)
     return query.replace("[$r]", "[$__rate_interval]")
 

@@ -6,6 +6,7 @@ symptoms are old enough for that. The faults of the hosts come last and stay, so
 
 import math
 import signal
+import subprocess
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -14,6 +15,7 @@ from dataclasses import dataclass
 import pika
 
 from tests.harness import services
+from tests.harness.check import psql
 
 from .fleet import Fleet, fill, rabbitmqctl
 from .load import TEST, pipeline_file
@@ -60,6 +62,7 @@ class Scenario:
     def play(self) -> None:
         self.healthy()
         self.memory_alarm_and_takeover()
+        self.database_slow()
         self.database_away()
         self.broker_away()
         self.faulty_hosts()
@@ -103,6 +106,18 @@ class Scenario:
             self.until_for(episode, 5, "up", "== 1")
         # Wait until these workers' leases have expired, so that the expiry is not counted in a later episode.
         self.prometheus.until(f'longshore_workers{{state="lost"}} >= {len(BATCH_WORKERS)} {LEADER}')
+
+    def database_slow(self) -> None:
+        with self.episode("database slow", stretch=60) as episode:
+            # Each transaction renews the leader's epoch.
+            delay = "BEGIN PERFORM pg_sleep(0.7); RETURN NULL; END"
+            sql(f"CREATE FUNCTION delay() RETURNS trigger LANGUAGE plpgsql AS '{delay}'")
+            sql("CREATE TRIGGER delay AFTER UPDATE ON epoch FOR EACH ROW EXECUTE FUNCTION delay()")
+            quick = f'longshore_store_commit_seconds_bucket{{instance="{episode.leader}", le="0.5"}}'
+            self.prometheus.until(f"increase({quick}[5s]) == 0")
+            # The alert's window and its wait have both passed then.
+            self.prometheus.until(f"time() > vector({time.time() + 15 * 60 / episode.stretch})")
+        sql("DROP FUNCTION delay CASCADE")
 
     def database_away(self) -> None:
         with self.episode("database away", stretch=30) as episode:
@@ -177,6 +192,10 @@ class Scenario:
         seconds = math.ceil(minutes * 60 / episode.stretch) + 3
         shown = f"count(last_over_time({series}[15s] offset {seconds}s) {symptom}) >= {count}"
         self.prometheus.until(f"({shown}) and on () vector(time()) > {episode.start + seconds}")
+
+
+def sql(statement: str) -> None:
+    subprocess.run([*psql(services.postgres()), statement], check=True)
 
 
 def publish_garbage() -> None:

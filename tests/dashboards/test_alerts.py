@@ -3,6 +3,7 @@
 import json
 import re
 import warnings
+from pathlib import Path
 
 import pytest
 
@@ -16,6 +17,7 @@ EXPECTED = {
     "memory alarm": [("LongshoreOutboxGrows", {"instance": LEADER})],
     # The former leader still reports its outbox.
     "after a takeover": [],
+    "database slow": [("LongshoreDatabaseSlow", {"instance": LEADER})],
     "database away": [("LongshoreNoCoordinator", {})],
     "broker away": [("LongshoreBrokerAway", {"instance": name}) for name in [LEADER, *WORKERS, *SPOT_WORKERS]],
     "faulty hosts": [
@@ -32,6 +34,32 @@ EXPECTED = {
 }
 LABELS = {name: set(labels) for alerts in EXPECTED.values() for name, labels in alerts}
 LABELS["LongshoreJobsQueued"] = {"repository"}
+
+
+def timed(histogram: str, seconds: float) -> dict[str, str]:
+    """The series of a histogram with ten observations a minute."""
+    return {f"{histogram}_sum{{}}": f"0+{10 * seconds}x20", f"{histogram}_count{{}}": "0+10x20"}
+
+
+BUSY = 'longshore_writer_busy_seconds_sum{{part="{}"}}'.format
+WAITING = 'longshore_broker_queue_messages{{queue="{}"}}'.format
+
+# A test fleet cannot reach these limits, so the series are made up. Each has a value a minute.
+NEAR_LIMITS = {
+    "the writer works 80% of the time": ({BUSY("core"): "0+48x20"}, "LongshoreWriterBusy"),
+    "it mostly waits for quick transactions": (
+        {BUSY("core"): "0+18x20", BUSY("store"): "0+42x20"} | timed("longshore_store_commit_seconds", 0.02),
+        None,
+    ),
+    "results pile up": ({WAITING("events"): "0+500x20"}, "LongshoreWriterBusy"),
+    "output piles up": ({WAITING("output"): "0+500x20"}, "LongshoreWriterBusy"),
+    "a burst drains": ({WAITING("output"): "9000-1000x9 0x10"}, None),
+    "a standby has an old backlog": ({WAITING("events"): "5000x20", "longshore_leader{}": "0x20"}, None),
+    "reads wait for connections": (timed("longshore_store_reader_wait_seconds", 2), "LongshoreDatabaseSlow"),
+    "confirmations are slow": (timed("longshore_broker_confirm_seconds", 1), "LongshoreBrokerSlow"),
+    "confirmations are quick": (timed("longshore_broker_confirm_seconds", 0.1), None),
+}
+LABELS |= {alert: {"instance"} for _, alert in NEAR_LIMITS.values() if alert}
 
 
 @pytest.mark.parametrize("name", EXPECTED)
@@ -57,10 +85,25 @@ def test_a_job_that_stays_queued_fires_its_alert(tmp_path):
     series = {'longshore_leader{instance="a"}': "1x9", wait("stuck"): "0+60x9", wait("busy"): "30x9"}
     fired = {"expr": 'max by (repository) (ALERTS{alertstate="firing"})', "eval_time": "9m"}
     fired["exp_samples"] = [{"labels": '{repository="stuck"}', "value": 1}]
+    assert_made_up(series, fired, tmp_path)
+
+
+@pytest.mark.parametrize("name", NEAR_LIMITS)
+def test_a_part_near_its_limit_fires_its_alert(name, tmp_path):
+    own, alert = NEAR_LIMITS[name]
+    series = {key.replace("{", '{instance="a",'): it for key, it in ({"longshore_leader{}": "1x20"} | own).items()}
+    firing = 'ALERTS{alertstate="firing", alertname!="LongshoreNoCoordinator"}'
+    fired = {"expr": f"max by (alertname, instance) (max_over_time({firing}[20m]))", "eval_time": "20m"}
+    fired["exp_samples"] = [{"labels": f'{{alertname="{alert}", instance="a"}}', "value": 1}] if alert else []
+    assert_made_up(series, fired, tmp_path)
+
+
+def assert_made_up(series: dict[str, str], fired: dict, directory: Path) -> None:
+    """Evaluates the rules on series that have a value a minute."""
     inputs = [{"series": name, "values": values} for name, values in series.items()]
     test = {"interval": "1m", "input_series": inputs, "promql_expr_test": [fired]}
-    (tmp_path / "test.json").write_text(json.dumps({"rule_files": [str(RULES_FILE)], "tests": [test]}))
-    promtool("test", "rules", tmp_path / "test.json")
+    (directory / "test.json").write_text(json.dumps({"rule_files": [str(RULES_FILE)], "tests": [test]}))
+    promtool("test", "rules", directory / "test.json")
 
 
 def test_every_alert_has_a_staged_fault():

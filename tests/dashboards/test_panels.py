@@ -28,6 +28,9 @@ MAY_STAY_AT_ZERO = {
     "Sandboxes that end per minute",
     "Snapshots moved between hosts",
     "Stale messages per minute",
+    "Backlog",
+    "Messages that wait for the leader",
+    "Connections for reading in use",
 }
 
 

@@ -118,3 +118,35 @@ groups:
           summary: The coordinator's messages wait for RabbitMQ
           description: RabbitMQ confirms messages too slowly. Check it for a memory or disk alarm first.
           runbook: docs/runbooks/LongshoreOutboxGrows.md
+      - alert: LongshoreWriterBusy
+        # The wait for the database does not count. Under any steady load, the writer spends the rest of its time there.
+        expr: >-
+          sum by (instance) (rate(longshore_writer_busy_seconds_sum{part="core"}[5m])) > 0.7
+          or max by (instance)
+          (longshore_broker_queue_messages{queue=~"events|output"} and on (instance) longshore_leader == 1) > 1000
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The writer of {{ $labels.instance }} is close to its limit"
+          description: It works more than 70% of the time, or results and output pile up in RabbitMQ.
+          runbook: docs/runbooks/LongshoreWriterBusy.md
+      - alert: LongshoreDatabaseSlow
+        # A sixth of the time after which a leader that cannot commit stops leading.
+        expr: >-
+          rate(longshore_store_commit_seconds_sum[5m]) / rate(longshore_store_commit_seconds_count[5m]) > 0.5
+          or rate(longshore_store_reader_wait_seconds_sum[5m])
+          / rate(longshore_store_reader_wait_seconds_count[5m]) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} waits {{ $value | humanizeDuration }} for the database on average"
+          description: Transactions are slow, or all connections for reading are in use.
+          runbook: docs/runbooks/LongshoreDatabaseSlow.md
+      - alert: LongshoreBrokerSlow
+        expr: rate(longshore_broker_confirm_seconds_sum[5m]) / rate(longshore_broker_confirm_seconds_count[5m]) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "RabbitMQ takes {{ $value | humanizeDuration }} to confirm the messages of {{ $labels.instance }}"
+          description: Its disks, its CPUs or its network are close to their limit.
+          runbook: docs/runbooks/LongshoreBrokerSlow.md
