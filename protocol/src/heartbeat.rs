@@ -10,6 +10,7 @@ use crate::capabilities::Capabilities;
 use crate::capacity::Capacity;
 use crate::event::AttemptRecord;
 use crate::ids::{AttemptId, EngineId, Epoch, Incarnation, PoolName, WorkerId};
+use crate::inventory::Inventory;
 use crate::pull::{ImageKey, PullPolicy};
 use crate::secret::PublicKey;
 use crate::snapshot::SnapshotId;
@@ -51,7 +52,8 @@ pub struct Heartbeat {
     pub slots_free: u32,
     /// Every attempt of which the worker has a record.
     pub attempts: Vec<AttemptRecord>,
-    /// The newest committed snapshots on the worker's Docker Engine, at most [`SNAPSHOTS_MAX`], newest first.
+    /// The newest committed snapshots on the worker's Docker Engine, at most [`SNAPSHOTS_MAX`], newest first. Empty
+    /// if [`inventory`](Self::inventory) has the changes instead.
     pub snapshots: Vec<SnapshotId>,
     /// Attempts whose containers are kept after their commands, so that a child step can continue in each.
     #[serde(default)]
@@ -109,9 +111,13 @@ pub struct Heartbeat {
     /// Attempts whose secrets the worker lacks. The coordinator sends or resends the secrets (P29).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub needs_secrets: Vec<AttemptId>,
-    /// The images that the worker has pulled, built or found on its Engine. At most [`IMAGES_MAX`].
+    /// The images that the worker has pulled, built or found on its Engine. At most [`IMAGES_MAX`]. Empty if
+    /// [`inventory`](Self::inventory) has the changes instead.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub images: Vec<ImageKey>,
+    /// The version of `snapshots` and `images`, or their changes. Workers before 0.5.0 always send the whole lists.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inventory: Option<Inventory>,
 }
 
 /// The maximum number of images that a heartbeat lists. Each entry has 11 bytes.

@@ -17,7 +17,7 @@
 //! 2. The messages: [`job`], [`output`], [`event`], [`heartbeat`], [`control`], [`transfer`]. This layer also has
 //!    [`cache`], the keys of cached snapshots; [`fit`], whether a step can reuse a container; and [`lease`], how much
 //!    of a lease an exclusive step may use (P18). [`debug`] is what a debug session sends over HTTP. [`sources`]
-//!    compares manifests.
+//!    compares manifests. [`inventory`] keeps long lists out of heartbeats.
 //! 3. [`wire`]: messages as versioned JSON (P1). [`topology`]: the queues.
 //! 4. [`broker`]: the trait that moves messages, over RabbitMQ or in memory.
 //!
@@ -29,6 +29,7 @@
 
 pub mod backoff;
 pub mod broker;
+pub mod bucket;
 pub mod cache;
 pub mod capabilities;
 pub mod capacity;
@@ -44,6 +45,7 @@ pub mod hashes;
 pub mod heartbeat;
 pub mod http;
 pub mod ids;
+pub mod inventory;
 pub mod job;
 pub mod lease;
 pub mod link;

@@ -34,6 +34,9 @@ pub struct CoreConfig {
     /// Ticks without progress after which missing events or output are requested (again). The default of 10 covers two
     /// heartbeats, because under load the answer to the last request may take that long.
     pub resend_ticks: u32,
+    /// How many snapshots and images a worker's heartbeats may repeat before the leader acknowledges them (P7). The
+    /// default is 16, because reading that many costs less than saving and sending an acknowledgement.
+    pub repeated_entries_max: usize,
     /// Each tenant's share of the time on workers' slots. While two tenants have steps waiting, a tenant with weight 3
     /// gets three times as much as a tenant with weight 1. Tenants that are not listed have weight 1.
     pub weights: BTreeMap<String, u32>,
@@ -56,6 +59,7 @@ impl Default for CoreConfig {
             infra_backoff_ms: 1_000,
             infra_backoff_max_ms: 30_000,
             resend_ticks: 10,
+            repeated_entries_max: 16,
             weights: BTreeMap::new(),
             may_grow: true,
             workers_evict: true,

@@ -55,16 +55,15 @@ pub struct LiveChecks {
     of_closed_rows: BTreeSet<ExecutionId>,
     /// The highest epoch whose control messages each worker executed.
     obeyed: BTreeMap<usize, u64>,
+    /// The versions of each worker's lists that a leader has acknowledged.
+    listed: Vec<(WorkerId, Incarnation, u64)>,
 }
 
 impl LiveChecks {
     /// Checks a message that reached a queue. P3: it must not report what is not saved.
     pub fn published(&mut self, message: &Outgoing) -> Vec<Violation> {
         match message.to.exchange.rsplit('.').next() {
-            Some("heartbeats") => {
-                self.heartbeat(&message.body);
-                Vec::new()
-            }
+            Some("heartbeats") => self.heartbeat(&message.body).into_iter().collect(),
             Some("jobs") => self.job(&message.body).into_iter().collect(),
             Some("events") => {
                 let events = wire::decode_all::<EventMessage>(&message.body).unwrap_or_default();
@@ -78,13 +77,17 @@ impl LiveChecks {
         }
     }
 
-    fn heartbeat(&mut self, body: &[u8]) {
+    fn heartbeat(&mut self, body: &[u8]) -> Option<Violation> {
         match wire::decode(body) {
             Ok(HeartbeatMessage::Heartbeat(heartbeat)) => {
                 self.accepted.extend(heartbeat.attempts.iter().map(|record| key(&record.claim)));
                 // A worker that has not joined yet has no lease.
                 if self.joined.get(&heartbeat.worker) == Some(&heartbeat.incarnation) {
-                    self.heard.insert(heartbeat.worker, Instant::now());
+                    self.heard.insert(heartbeat.worker.clone(), Instant::now());
+                }
+                let since = heartbeat.inventory?.since?;
+                if !self.listed.contains(&(heartbeat.worker.clone(), heartbeat.incarnation, since)) {
+                    return Some(format!("{} sends changes of lists that no leader has (P7)", heartbeat.worker));
                 }
             }
             Ok(HeartbeatMessage::Tick { .. }) => {
@@ -93,6 +96,7 @@ impl LiveChecks {
             }
             Err(_) => {}
         }
+        None
     }
 
     fn job(&mut self, body: &[u8]) -> Option<Violation> {
@@ -123,7 +127,10 @@ impl LiveChecks {
         None
     }
 
-    fn control(&self, message: ControlMessage) -> Option<Violation> {
+    fn control(&mut self, message: ControlMessage) -> Option<Violation> {
+        if let Control::Listed { version } = message.control {
+            self.listed.push((message.worker, message.incarnation, version));
+        }
         let Control::Settled { claim } = message.control else { return None };
         // A worker may forget everything of a run that is over, and the ended attempts of a closed row (P32).
         let row_closed = self.of_closed_rows.contains(&claim.execution) && self.ended.contains(&key(&claim));

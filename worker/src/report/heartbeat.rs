@@ -22,6 +22,7 @@ pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>) {
     let mut stopping = false;
     let mut draining = context.draining.subscribe();
     let mut refused = context.blobs.store.refused.subscribe();
+    let mut lists_wanted = context.inventory.subscribe();
     loop {
         tokio::select! {
             biased;
@@ -30,6 +31,7 @@ pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>) {
             () = context.shutdown.stopping.cancelled(), if !stopping => stopping = true,
             _ = draining.changed() => {}
             _ = refused.changed() => {}
+            _ = lists_wanted.changed() => {}
             _ = ticks.tick() => {}
         }
         let connected = context.broker.connected();
@@ -58,7 +60,7 @@ fn messages<E: Engine>(context: &Context<E>) -> Vec<Outgoing> {
     let disk_full = *context.host_disk.full.borrow();
     let draining = *context.draining.borrow();
     let token_refused = *context.blobs.store.refused.borrow();
-    let body = wire::encode(&HeartbeatMessage::Heartbeat(Heartbeat {
+    let mut heartbeat = Heartbeat {
         worker: context.id.clone(),
         incarnation: context.incarnation,
         engine: context.engine_id.clone(),
@@ -66,7 +68,7 @@ fn messages<E: Engine>(context: &Context<E>) -> Vec<Outgoing> {
         slots: context.config.slots,
         slots_free: context.slots_free(),
         attempts: context.attempts.records(),
-        snapshots: context.snapshots.all(),
+        snapshots: Vec::new(),
         parked: context.pool.parked_claims(),
         spares: context.pool.len(Kind::Unused).try_into().ok(),
         stamp_ms,
@@ -83,9 +85,18 @@ fn messages<E: Engine>(context: &Context<E>) -> Vec<Outgoing> {
         capacity: context.admission.capacity,
         needs_room: context.admission.waiting(),
         pull: context.config.pull,
-        images: context.host_caches.images(),
+        images: Vec::new(),
+        inventory: None,
         needs_secrets: context.attempts.waiting_for_secrets(),
-    }));
+    };
+    let snapshots = context.snapshots.all();
+    let images = context.host_caches.images();
+    context.inventory.send_if_modified(|inventory| {
+        inventory.set(snapshots, images);
+        inventory.fill(&mut heartbeat);
+        false
+    });
+    let body = wire::encode(&HeartbeatMessage::Heartbeat(heartbeat));
     let to = |shard| context.topology.heartbeats(shard).address();
     (0..Shard::COUNT).map(|shard| Outgoing::new(to(Shard(shard)), body.clone())).collect()
 }

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use longshore_protocol::control::Control;
 use longshore_protocol::event::{Event, Phase};
+use longshore_protocol::heartbeat::Heartbeat;
 use longshore_protocol::job::{Handover, Job};
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::output::{Offsets, Stream, WINDOW_BYTES, WINDOW_BYTES_MIN, window_bytes};
@@ -29,6 +30,32 @@ async fn p7_a_heartbeat_describes_the_current_state() {
     assert_eq!(heartbeat.snapshots, [SnapshotId::ephemeral(&fence(&kept, &worker.id))]);
     assert!(heartbeat.last_event >= 5, "hello, three of the first, accepted: {}", heartbeat.last_event);
     assert_eq!(heartbeat.engine.as_str(), "fake");
+    worker.stop().await;
+}
+
+#[tokio::test]
+async fn p7_heartbeats_carry_changes_while_the_leader_has_the_lists() {
+    let mut fleet = Fleet::new().await;
+    let (worker, _) = fleet.started().await;
+    let [first, second] = ["a", "b"].map(|name| Job { handover: Handover::Snapshot, ..fleet.job(name, "true") });
+    let name = |job| SnapshotId::ephemeral(&fence(job, &worker.id));
+    fleet.run_job(&first).await;
+    let version = fleet.heartbeat_where(|hb| hb.snapshots == [name(&first)]).await.inventory.unwrap().version;
+    fleet.control(&worker, Control::Listed { version }).await;
+
+    fleet.run_job(&second).await;
+    let adds_second = |hb: &Heartbeat| hb.inventory.as_ref().unwrap().snapshots.added == [name(&second)];
+    let changes = fleet.heartbeat_where(adds_second).await;
+    assert_eq!((changes.snapshots, changes.inventory.unwrap().since), (Vec::new(), Some(version)));
+
+    // This is how a new leader answers, and how a leader of 0.4.0 does.
+    for answer in [Control::List, Control::Evict { snapshots: changes.evictable }] {
+        fleet.control(&worker, answer).await;
+        let version = fleet.heartbeat_where(|hb| hb.snapshots.len() == 2).await.inventory.unwrap().version;
+        fleet.control(&worker, Control::Listed { version }).await;
+        fleet.heartbeat_where(|hb| hb.snapshots.is_empty()).await;
+    }
+    assert_eq!(fleet.snapshots().await.len(), 2);
     worker.stop().await;
 }
 

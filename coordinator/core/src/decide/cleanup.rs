@@ -48,7 +48,8 @@ impl Core {
 
     /// Tells a host that is short of disk space which of its least recently used snapshots it is allowed to delete.
     pub(super) fn evict(&self, heartbeat: &Heartbeat, out: &mut Decision) {
-        let Heartbeat { worker, evictable, .. } = heartbeat;
+        let worker = &heartbeat.worker;
+        let evictable = heartbeat.offered_for_eviction();
         if evictable.is_empty() {
             return;
         }
@@ -87,8 +88,7 @@ impl Core {
     fn committer(&self, snapshot: &SnapshotId) -> Option<&Worker> {
         let owner = snapshot.owner()?;
         let workers = &self.state.workers;
-        let in_any_case =
-            || workers.iter().find(|(id, _)| id.as_str().eq_ignore_ascii_case(owner)).map(|(_, worker)| worker);
+        let in_any_case = || workers.get(self.fleet.by_lower_case.get(owner)?);
         workers.get(&owner.parse::<WorkerId>().ok()?).or_else(in_any_case)
     }
 

@@ -82,7 +82,6 @@ impl Core {
         status.disk_full = heartbeat.disk_full;
         status.draining = heartbeat.draining;
         status.token_refused = heartbeat.token_refused;
-        status.listed_at_ms = now;
         status.spares = heartbeat.spares;
         status.parked = u32::try_from(heartbeat.parked.len()).unwrap_or(u32::MAX);
         let running = heartbeat.attempts.iter().filter(|record| !matches!(record.phase, Phase::Finished(_))).count();
@@ -90,14 +89,8 @@ impl Core {
             || heartbeat.draining
             || heartbeat.token_refused
             || (heartbeat.slots_free == 0 && running.saturating_sub(sandboxes) < heartbeat.slots as usize);
-        // A worker before 0.4.0 has no pull policy, and lists no images.
-        if heartbeat.pull.is_some() {
-            self.fleet.image_hosts.listed(worker, &heartbeat.images, self.fleet.tick);
-        }
+        self.note_inventory(heartbeat, now, out);
         self.update_slots(worker);
-        for snapshot in self.fleet.set_snapshots(worker, heartbeat.snapshots.iter().cloned().collect()) {
-            self.remove_stale_copy(worker, &snapshot, out);
-        }
         // P27: if the host is short of disk space, tell it which snapshots to delete.
         self.evict(heartbeat, out);
         if let Some(reason) = self.fleet.unavailable(worker)
@@ -119,6 +112,7 @@ impl Core {
             return; // sent by an earlier leader
         }
         self.fleet.tick += 1;
+        self.fleet.lists_asked = 0;
         let lease = u64::from(self.config.lease_ticks);
         let deadline = u64::from(self.config.accept_deadline_ticks);
         let alive: Vec<WorkerId> =
@@ -149,6 +143,9 @@ impl Core {
     /// its queue are dispatched again (P6).
     fn end_lease(&mut self, worker: &WorkerId, now: Millis, out: &mut Decision) {
         self.append(Entry::LeaseEnded { worker: worker.clone() }, now, out);
+        // The worker's images are forgotten, so the leader needs its whole lists if it returns.
+        self.fleet.status(worker).inventory_version = None;
+        self.stop_awaiting_lists(worker);
         let known = &self.state.workers[worker];
         let owned: Vec<_> = known.owned.keys().copied().filter(|key| !self.is_live_sandbox(*key)).collect();
         let spooled: Vec<_> = known.spooled.keys().copied().collect();

@@ -22,20 +22,32 @@ pub(crate) enum Presence {
     Lacking,
 }
 
+const PRESENCES: [Presence; 3] = [Presence::Here, Presence::Pulling, Presence::Lacking];
+
 #[derive(Debug, Default)]
 pub(crate) struct ImageHosts {
     images: BTreeMap<ImageKey, Copies>,
-    /// INVARIANT: the exact reverse of `images`.
-    by_worker: BTreeMap<WorkerId, BTreeSet<ImageKey>>,
-    /// The number of each worker's images that are [`Presence::Pulling`].
-    pulls: BTreeMap<WorkerId, usize>,
+    by_worker: BTreeMap<WorkerId, OwnImages>,
     last_pull_ticks: u64,
+}
+
+/// INVARIANT: the worker is in the [`Copies`] of exactly the images that are listed or unconfirmed.
+#[derive(Debug, Default)]
+struct OwnImages {
+    /// What the worker's heartbeats list.
+    listed: BTreeSet<ImageKey>,
+    /// The images of which there is news from elsewhere. The next heartbeats confirm such news, or let it expire.
+    unconfirmed: BTreeSet<ImageKey>,
+    /// The number of images that are listed or unconfirmed.
+    count: usize,
+    /// The number of images that are [`Presence::Pulling`].
+    pulls: usize,
 }
 
 #[derive(Debug, Default)]
 struct Copies {
-    /// Each with the tick at which that was learnt.
-    workers: BTreeMap<WorkerId, (Presence, u64)>,
+    /// The workers by their [`Presence`], each with the tick at which that was learnt.
+    workers: [BTreeMap<WorkerId, u64>; PRESENCES.len()],
     pull_ticks: Option<u64>,
     /// How many steps have gone to these workers for the image.
     uses: usize,
@@ -45,22 +57,46 @@ struct Copies {
     shares_layers: bool,
 }
 
+impl Copies {
+    fn of(&self, worker: &WorkerId) -> Option<(Presence, u64)> {
+        PRESENCES.into_iter().find_map(|presence| Some((presence, *self.workers[presence as usize].get(worker)?)))
+    }
+
+    fn remove(&mut self, worker: &WorkerId) -> Option<(Presence, u64)> {
+        PRESENCES.into_iter().find_map(|presence| Some((presence, self.workers[presence as usize].remove(worker)?)))
+    }
+}
+
 impl ImageHosts {
     pub(crate) fn workers(&self, image: ImageKey, wanted: Presence) -> impl Iterator<Item = &WorkerId> {
-        let all = self.images.get(&image).into_iter().flat_map(|copies| &copies.workers);
-        all.filter(move |(_, (presence, _))| *presence == wanted).map(|(worker, _)| worker)
+        self.images.get(&image).into_iter().flat_map(move |copies| copies.workers[wanted as usize].keys())
+    }
+
+    /// The workers that have an image, in a circle that begins at the id `first`.
+    pub(crate) fn holders_from<'a>(
+        &'a self,
+        image: ImageKey,
+        first: &'a WorkerId,
+    ) -> impl Iterator<Item = &'a WorkerId> {
+        let holders = self.images.get(&image).map(|copies| &copies.workers[Presence::Here as usize]);
+        holders.into_iter().flat_map(move |all| all.range(first..).chain(all.range(..first))).map(|(worker, _)| worker)
+    }
+
+    /// How many workers have an image.
+    pub(crate) fn copies(&self, image: ImageKey) -> usize {
+        self.images.get(&image).map_or(0, |copies| copies.workers[Presence::Here as usize].len())
     }
 
     pub(crate) fn presence(&self, image: ImageKey, worker: &WorkerId) -> Option<Presence> {
-        Some(self.images.get(&image)?.workers.get(worker)?.0)
+        Some(self.images.get(&image)?.of(worker)?.0)
     }
 
     pub(crate) fn pulls_of(&self, worker: &WorkerId) -> usize {
-        self.pulls.get(worker).copied().unwrap_or(0)
+        self.by_worker.get(worker).map_or(0, |own| own.pulls)
     }
 
     pub(crate) fn count_of(&self, worker: &WorkerId) -> usize {
-        self.by_worker.get(worker).map_or(0, BTreeSet::len)
+        self.by_worker.get(worker).map_or(0, |own| own.count)
     }
 
     /// How long the last pull of this image took, or else that of any image.
@@ -76,17 +112,25 @@ impl ImageHosts {
         self.images.get(&image).map_or(0, |copies| copies.uses)
     }
 
+    /// Takes in news of an image that is not from a heartbeat.
     pub(crate) fn set(&mut self, image: ImageKey, worker: &WorkerId, presence: Presence, tick: u64) {
+        self.put(image, worker, presence, tick).unconfirmed.insert(image);
+    }
+
+    fn put(&mut self, image: ImageKey, worker: &WorkerId, presence: Presence, tick: u64) -> &mut OwnImages {
         let copies = self.images.entry(image).or_default();
-        let pulls = self.pulls.entry(worker.clone()).or_default();
-        *pulls += usize::from(presence == Presence::Pulling);
-        if let Some((Presence::Pulling, since)) = copies.workers.insert(worker.clone(), (presence, tick)) {
-            *pulls -= 1;
+        let own = self.by_worker.entry(worker.clone()).or_default();
+        let before = copies.remove(worker);
+        copies.workers[presence as usize].insert(worker.clone(), tick);
+        own.count += usize::from(before.is_none());
+        own.pulls += usize::from(presence == Presence::Pulling);
+        if let Some((Presence::Pulling, since)) = before {
+            own.pulls -= 1;
             if presence == Presence::Here {
                 self.last_pull_ticks = *copies.pull_ticks.insert(tick - since);
             }
         }
-        self.by_worker.entry(worker.clone()).or_default().insert(image);
+        own
     }
 
     /// Learns from a resolved image whether the images of its family have layers in common.
@@ -109,39 +153,54 @@ impl ImageHosts {
         self.images.get(&family).is_some_and(|known| known.shares_layers)
     }
 
-    /// Takes in a heartbeat's list.
+    /// Takes in a heartbeat's whole list.
     pub(crate) fn listed(&mut self, worker: &WorkerId, images: &[ImageKey], tick: u64) {
-        for image in images {
-            self.set(*image, worker, Presence::Here, tick);
+        let kept: BTreeSet<ImageKey> = images.iter().copied().collect();
+        let known = self.by_worker.get(worker).into_iter();
+        let removed: Vec<ImageKey> = known.flat_map(|own| own.listed.difference(&kept)).copied().collect();
+        self.changed(worker, images, &removed, tick);
+    }
+
+    /// Takes in the changes of a worker's list, at each of its heartbeats.
+    pub(crate) fn changed(&mut self, worker: &WorkerId, added: &[ImageKey], removed: &[ImageKey], tick: u64) {
+        let own = self.by_worker.entry(worker.clone()).or_default();
+        let mut gone: Vec<ImageKey> = removed.iter().copied().filter(|image| own.listed.remove(image)).collect();
+        gone.retain(|image| !own.unconfirmed.contains(image));
+        let mut here: Vec<ImageKey> = added.iter().copied().filter(|image| own.listed.insert(*image)).collect();
+        here.extend(own.unconfirmed.extract_if(.., |image| own.listed.contains(image)));
+        let has_expired = |image: &ImageKey| match self.images[image].of(worker) {
+            Some((Presence::Here, since)) => tick >= since + UNLISTED_TICKS,
+            Some((Presence::Pulling, since)) => tick >= since + PULL_TICKS_MAX,
+            Some((Presence::Lacking, since)) => tick >= since + LACKING_TICKS,
+            None => true,
+        };
+        gone.extend(own.unconfirmed.extract_if(.., has_expired));
+        for image in gone {
+            self.remove(image, worker);
         }
-        self.retain(worker, |presence, since| match presence {
-            Presence::Here => tick < since + UNLISTED_TICKS,
-            Presence::Pulling => tick < since + PULL_TICKS_MAX,
-            Presence::Lacking => tick < since + LACKING_TICKS,
-        });
+        for image in here {
+            self.put(image, worker, Presence::Here, tick);
+        }
     }
 
     /// Called when a worker has restarted or is lost, which also ends its pulls.
     pub(crate) fn forget(&mut self, worker: &WorkerId) {
-        self.retain(worker, |_, _| false);
+        let Some(own) = self.by_worker.remove(worker) else { return };
+        for image in own.listed.union(&own.unconfirmed) {
+            self.remove(*image, worker);
+        }
     }
 
-    fn retain(&mut self, worker: &WorkerId, keeps: impl Fn(Presence, u64) -> bool) {
-        let Some(own) = self.by_worker.get_mut(worker) else { return };
-        let mut pulls = 0;
-        own.retain(|image| {
-            let workers = &mut self.images.entry(*image).or_default().workers;
-            let (presence, since) = workers[worker];
-            if keeps(presence, since) {
-                pulls += usize::from(presence == Presence::Pulling);
-                return true;
-            }
-            workers.remove(worker);
-            if workers.is_empty() {
-                self.images.remove(image);
-            }
-            false
-        });
-        self.pulls.insert(worker.clone(), pulls);
+    fn remove(&mut self, image: ImageKey, worker: &WorkerId) {
+        let Some(copies) = self.images.get_mut(&image) else { return };
+        if let Some((presence, _)) = copies.remove(worker)
+            && let Some(own) = self.by_worker.get_mut(worker)
+        {
+            own.count -= 1;
+            own.pulls -= usize::from(presence == Presence::Pulling);
+        }
+        if copies.workers.iter().all(BTreeMap::is_empty) {
+            self.images.remove(&image);
+        }
     }
 }

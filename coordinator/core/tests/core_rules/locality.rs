@@ -13,7 +13,7 @@ use crate::harness::{ReadDecision, TestCore, claim, hello, image, orders, own_qu
 use crate::sandboxes::sandbox;
 
 /// The hosts `a` and `b`, each with four slots and room for this many sandboxes.
-fn fleet(places: u64) -> TestCore {
+pub(crate) fn fleet(places: u64) -> TestCore {
     let mut core = TestCore::new();
     let capacity = Capacity { memory_bytes: Some(places << 30), millicpus: Some(8000), gpus: 0 };
     for host in ["a", "b"] {
@@ -24,7 +24,7 @@ fn fleet(places: u64) -> TestCore {
     core
 }
 
-fn create(core: &mut TestCore, image: &str) -> (RunId, Decision) {
+pub(crate) fn create(core: &mut TestCore, image: &str) -> (RunId, Decision) {
     let mut steps = sandbox(None);
     steps[0].parent = Parent::Image(image.to_owned());
     core.submit(steps)

@@ -47,6 +47,8 @@ impl Fleet {
             lease_ticks: LEASE_TICKS,
             accept_deadline_ticks: LEASE_TICKS,
             resend_ticks: 4,
+            // Simulated hosts have few snapshots, and their heartbeats shall carry changes all the same.
+            repeated_entries_max: 1,
             infra_backoff_max_ms: 4_000,
             ..CoreConfig::default()
         };

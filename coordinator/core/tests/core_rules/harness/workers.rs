@@ -151,6 +151,7 @@ impl TestCore {
             key: None,
             needs_room: Vec::new(),
             images: Vec::new(),
+            inventory: None,
             needs_secrets: Vec::new(),
             pull: None,
         }
