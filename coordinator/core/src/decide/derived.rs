@@ -7,6 +7,7 @@ use longshore_protocol::event::{AttemptId, AttemptResult};
 use longshore_protocol::{Attempt, ExecutionId, RunId, SnapshotId, WorkerId};
 
 use super::fill_queues::{group_member, run_group};
+use super::images::forget_questions;
 use super::{Core, Decision};
 use crate::journal::{End, Entry, JobQueue, JournaledBase, Millis};
 use crate::state::{AttemptKey, Run, Stage, is_of_row, member_of};
@@ -406,8 +407,8 @@ impl Core {
         self.shares.forget(run);
         self.row_ended_at.remove(&run);
         self.fleet.transfers.forget(run);
-        self.resolving.retain(|(asker, _), _| *asker != run);
-        self.to_resolve_again.retain(|(asker, _), _| *asker != run);
+        forget_questions(&mut self.resolving, run);
+        forget_questions(&mut self.to_resolve_again, run);
         if let Some(at) = self.state.runs[&run].deadline() {
             self.deadlines.remove(&(at, run));
         }

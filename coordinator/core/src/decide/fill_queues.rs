@@ -45,7 +45,7 @@ impl Core {
             self.add_demand(id, index, Some(engine.clone()), now);
         }
         self.note_wait_for_host(id, index, &lane);
-        self.ready.put(lane, &step, self.state.step(id, index).ready_at);
+        self.ready.put(lane, &step);
     }
 
     /// Dispatches waiting steps to the job queues that have room, in fair-share order. Returns `false` once nothing is
@@ -287,6 +287,7 @@ impl Core {
             used,
             capabilities: worker.hello.all_capabilities(),
             pull: worker.hello.pull,
+            has_listed: self.fleet.workers.get(id).is_some_and(|status| status.listed_at_ms > 0),
             queued: self.fleet.queues.len(&JobQueue::Worker(id.clone())),
         });
         let former_pool = self.slots.of_worker(id).map(|slots| &slots.pool);

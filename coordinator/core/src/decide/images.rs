@@ -5,17 +5,17 @@
 //! local copies. If no host has the image, no attempt may use an image of that name, and the run asks again after each
 //! attempt that could not start.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use longshore_protocol::capabilities::Capability;
 use longshore_protocol::control::Control;
 use longshore_protocol::pull::{ImageKey, ImageRules, PullPolicy};
-use longshore_protocol::{ExecutionId, RunId, SnapshotId, WorkerId};
+use longshore_protocol::{ExecutionId, PoolName, RunId, SnapshotId, WorkerId};
 
 use super::{Core, Decision};
 use crate::fleet::Presence;
 use crate::journal::{Entry, ImageName, Millis, ResolvedImage};
-use crate::schedule::WorkerSlots;
+use crate::schedule::{SAMPLE, WorkerSlots};
 use crate::state::{AttemptKey, RunImage};
 
 /// How many ticks to wait for the first worker before the others are asked. By then that worker is either pulling the
@@ -25,8 +25,22 @@ const FIRST_TICKS: u64 = 2;
 /// The maximum number of other workers to ask. A larger fleet is assumed to have a registry.
 const OTHERS_MAX: usize = 256;
 
+/// How many of the workers that list an image are asked in a large pool. One live worker is enough.
+const HOLDERS_ASKED: usize = 3;
+
+/// For this long, a search of a large pool for an image also serves the other runs that wait for the image.
+const SEARCH_TICKS: u64 = 60;
+
 /// Identifies a request to resolve an image name for a run.
 pub(super) type Question = (RunId, ImageName);
+
+/// Removes a run's entries, without looking at those of other runs.
+pub(super) fn forget_questions<T>(questions: &mut BTreeMap<Question, T>, run: RunId) {
+    let first = (run, ImageName { reference: String::new(), pool: PoolName::default() });
+    while let Some(question) = questions.range(&first..).next().map(|(it, _)| it.clone()).filter(|(of, _)| *of == run) {
+        questions.remove(&question);
+    }
+}
 
 /// The state of an unanswered request to resolve an image name.
 #[derive(Debug)]
@@ -131,25 +145,23 @@ impl Core {
         // P28: if the run has a pull policy, ask only workers that support it, because an older worker would answer
         // with whatever copy it has.
         let needs_policy = is_known && rules.policy.is_some();
-        let workers = || self.slots.transferring(pool).filter(|(_, slots)| !needs_policy || knows_policy(slots));
-        let mut open = workers().filter(|(_, slots)| slots.slots > 0);
+        let can_answer = |slots: &WorkerSlots| slots.transfers() && (!needs_policy || knows_policy(slots));
+        let is_able =
+            |worker: &&WorkerId| self.slots.of_worker(worker).is_some_and(|it| it.pool == *pool && can_answer(it));
+        let workers = || self.slots.transferring(pool).filter(|(_, slots)| can_answer(slots));
         let image = ImageKey::of(&question.1.reference);
         let seeks_image = run.seeks_its_image(index);
-        let open = if seeks_image {
-            let home = self.home_of(&question.1.reference, run, index);
-            open.min_by_key(|(worker, _)| Some(*worker) != home)
-        } else {
-            open.next()
-        };
-        let finder = self.to_resolve_again.remove(question).flatten();
-        let finder = finder.and_then(|finder| workers().find(|(worker, _)| **worker == finder));
+        let home = seeks_image.then(|| self.home_of(&question.1.reference, run, index)).flatten();
+        let finder = self.to_resolve_again.get(question).and_then(Option::as_ref);
+        let any = || Some(workers().find(|(_, slots)| slots.slots > 0).or_else(|| workers().next())?.0);
+        let first = finder.into_iter().chain(home).find(is_able).or_else(any).cloned();
+        self.to_resolve_again.remove(question);
         // Do not wait if no worker can resolve the image. Workers of 0.1.0 cannot, and look for cached files on their
         // own Engines.
-        let Some((first, _)) = finder.or(open).or_else(|| workers().next()) else { return false };
+        let Some(first) = first else { return false };
         let rules = if is_known { rules } else { ImageRules::default() };
         let pulling = if self.is_rate_limited(&question.1.reference) { Pulling::Held } else { Pulling::Allowed };
-        let resolving =
-            Resolving { steps: [index].into(), pulling, ..Resolving::new(first.clone(), rules, self.fleet.tick) };
+        let resolving = Resolving { steps: [index].into(), pulling, ..Resolving::new(first, rules, self.fleet.tick) };
         if seeks_image && self.fleet.image_hosts.presence(image, &resolving.first).is_none() {
             self.fleet.image_hosts.set(image, &resolving.first, Presence::Pulling, self.fleet.tick);
         }
@@ -177,6 +189,33 @@ impl Core {
         let workers = self.slots.transferring(&question.1.pool).map(|(worker, _)| worker);
         resolving.silent.extend(workers.filter(|worker| **worker != resolving.first).take(OTHERS_MAX).cloned());
         self.ask(question, out);
+    }
+
+    /// Asks other workers because the first is slow. Its answer may merely be waiting in the broker, and in a large pool
+    /// the answers of all workers for every waiting run would make that queue longer still.
+    fn ask_while_waiting(&mut self, question @ (_, name): &Question, out: &mut Decision) {
+        let is_large = self.slots.of_pool(&name.pool).workers > SAMPLE;
+        if is_large && (self.add_holders(question) || self.fleet.image_searches.contains_key(name)) {
+            return self.ask(question, out);
+        }
+        self.ask_others(question, out);
+        if is_large && self.resolving[question].asked_others {
+            self.fleet.image_searches.insert(name.clone(), self.fleet.tick);
+        }
+    }
+
+    /// Adds a few workers that list the image to those whose answer is awaited. Returns whether there are any.
+    fn add_holders(&mut self, question @ (_, name): &Question) -> bool {
+        let Some(resolving) = self.resolving.get_mut(question) else { return false };
+        if resolving.asked_others || resolving.wants_fresh_copy() {
+            return false;
+        }
+        let serves = |worker: &&WorkerId| self.slots.of_worker(worker).is_some_and(|slots| slots.pool == name.pool);
+        let holders = self.fleet.image_hosts.workers(ImageKey::of(&name.reference), Presence::Here);
+        let mut holders = holders.filter(serves).take(HOLDERS_ASKED).peekable();
+        let has_holders = holders.peek().is_some();
+        resolving.silent.extend(holders.cloned());
+        has_holders
     }
 
     /// The resolve request that a worker's answer belongs to.
@@ -287,6 +326,7 @@ impl Core {
     /// Follows up unanswered requests to resolve an image, on each tick. It asks more workers or repeats the request.
     /// If all workers that were asked are gone, it starts over.
     pub(super) fn repeat_questions(&mut self, out: &mut Decision) {
+        self.fleet.image_searches.retain(|_, since| self.fleet.tick < *since + SEARCH_TICKS);
         for question in self.resolving.keys().cloned().collect::<Vec<_>>() {
             let Some(resolving) = self.resolving.get_mut(&question) else { continue };
             let serves = |worker: &WorkerId| {
@@ -300,8 +340,12 @@ impl Core {
             if resolving.silent.is_empty() && !awaits_probe {
                 self.end_question(&question);
             } else if waited == FIRST_TICKS && first_has != Some(Presence::Pulling) {
-                self.ask_others(&question, out);
+                self.ask_while_waiting(&question, out);
             } else if waited.is_multiple_of(u64::from(self.config.resend_ticks)) {
+                // Another run's search may have found a copy by now.
+                if self.fleet.image_searches.contains_key(&question.1) {
+                    self.add_holders(&question);
+                }
                 self.ask(&question, out);
             }
         }

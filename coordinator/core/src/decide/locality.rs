@@ -4,7 +4,7 @@
 //! The first copy goes to the least loaded host. Another host pulls the image if those that have it are crowded, or
 //! have been full for as long as a pull takes. No step holds a slot or memory during these pulls.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use longshore_protocol::capacity::Size;
 use longshore_protocol::control::Control;
@@ -17,7 +17,7 @@ use super::placement::Placement;
 use super::ready_step::ready_step;
 use super::{Core, Decision};
 use crate::fleet::Presence;
-use crate::schedule::{Lane, ReadyStep, WorkerSlots};
+use crate::schedule::{Lane, ReadyStep, SAMPLE};
 use crate::state::Run;
 
 /// The longest wait for a full host while another has room. A request for a sandbox is refused after 45 s.
@@ -57,14 +57,21 @@ impl Run {
 
 impl Core {
     /// The workers that could run a step, and on which an image has this presence.
-    pub(super) fn hosts_with(&self, image: ImageKey, presence: Presence, run: &Run, index: usize) -> Vec<&WorkerId> {
-        self.fleet.image_hosts.workers(image, presence).filter(|worker| self.could_get(worker, run, index)).collect()
+    pub(super) fn hosts_with<'a, 'r>(
+        &'a self,
+        image: ImageKey,
+        presence: Presence,
+        run: &'r Run,
+        index: usize,
+    ) -> impl Iterator<Item = &'a WorkerId> + use<'a, 'r> {
+        let could_get = self.could_get(run, index);
+        self.fleet.image_hosts.workers(image, presence).filter(move |worker| could_get(worker))
     }
 
     /// The worker that should resolve an image for a step that [seeks it](Run::seeks_its_image). Concurrent requests go
     /// to the same worker, and so share its pull.
     pub(super) fn home_of(&self, image: &str, run: &Run, index: usize) -> Option<&WorkerId> {
-        let first = |presence| self.hosts_with(ImageKey::of(image), presence, run, index).first().copied();
+        let first = |presence| self.hosts_with(ImageKey::of(image), presence, run, index).next();
         first(Presence::Here).or_else(|| first(Presence::Pulling)).or_else(|| self.next_host(image, run, index))
     }
 
@@ -75,7 +82,7 @@ impl Core {
         }
         // Only a tick moves a step that has a lane. Choosing again at its dispatch could go back and forth for ever.
         let worker = match self.ready.lane_of(run.id, index).map(|lane| &**lane) {
-            Some(Lane::Worker(_, worker, _)) => Some(worker).filter(|worker| self.could_get(worker, run, index))?,
+            Some(Lane::Worker(_, worker, _)) => Some(worker).filter(|worker| self.could_get(run, index)(worker))?,
             Some(_) => return None,
             None if self.taking_any_host.contains(&(run.id, index)) => return None,
             None => self.best_host(run, index)?,
@@ -88,11 +95,12 @@ impl Core {
         let bases =
             run.other_images(index).filter(|_| run.build(index).is_some()).map(|it| ImageKey::of(&it.reference));
         let images = [run.image_key(index)].into_iter().chain(bases);
-        let hosts = images.map(|image| self.hosts_with(image, Presence::Here, run, index)).find(|it| !it.is_empty())?;
-        let mut open =
-            self.slots.able(&run.planned(index).spec.pool, run.pipeline.needs).filter(|(_, it)| it.slots > 0);
+        let mut samples = images.map(|image| (image, self.sample_with_image(image, run, index)));
+        let (image, hosts) = samples.find(|(_, hosts)| !hosts.is_empty())?;
         // If every host has the image, nothing is gained by a choice.
-        open.nth(hosts.len())?;
+        if self.is_everywhere(image, &hosts, run, index) {
+            return None;
+        }
         let rank = |worker: &&WorkerId| {
             let backlog = self.backlog(worker, run, index);
             (!self.could_start(worker, run, index, backlog - self.load(worker)), backlog)
@@ -102,16 +110,29 @@ impl Core {
         (self.can_pull_ahead(run, index) || self.better_host(best, run, index).is_none()).then_some(best)
     }
 
+    /// Whether all hosts of a step's pool have an image, as far as `sample`, a sample of those that have it, shows.
+    fn is_everywhere(&self, image: ImageKey, sample: &BTreeSet<&WorkerId>, run: &Run, index: usize) -> bool {
+        let pool = &run.planned(index).spec.pool;
+        if sample.len() < SAMPLE {
+            let mut open = self.slots.able(pool, run.pipeline.needs).filter(|(_, it)| it.slots > 0);
+            return open.nth(sample.len()).is_none();
+        }
+        let hosts = &self.fleet.image_hosts;
+        // The copies may be in other pools.
+        hosts.copies(image) >= self.slots.of_pool(pool).workers
+            && self.sample(run, index).into_iter().all(|worker| hosts.presence(image, worker) == Some(Presence::Here))
+    }
+
     /// Whether a step waits only because of where its image is, and not because the fleet is full.
     pub(crate) fn waits_beside_image(&self, run: &Run, index: usize) -> bool {
-        let mut hosts = self.slots.able(&run.planned(index).spec.pool, run.pipeline.needs);
-        self.beside_images.contains_key(&(run.id, index)) && hosts.any(|(it, _)| self.could_start(it, run, index, 0))
+        self.beside_images.contains_key(&(run.id, index))
+            && self.sample(run, index).into_iter().any(|worker| self.could_start(worker, run, index, 0))
     }
 
     /// Whether another host is pulling the image of a step that waits for a host.
     pub(super) fn is_spreading(&self, run: &Run, index: usize) -> bool {
         self.beside_images.contains_key(&(run.id, index))
-            && !self.hosts_with(run.image_key(index), Presence::Pulling, run, index).is_empty()
+            && self.hosts_with(run.image_key(index), Presence::Pulling, run, index).next().is_some()
     }
 
     /// A queued job cannot move, and a step must not wait for its image's host behind a long step. A row is queued all
@@ -216,7 +237,7 @@ impl Core {
             return;
         }
         let image = run.image_key(index);
-        for _ in self.hosts_with(image, Presence::Pulling, run, index).len()..=waiting / STEPS_PER_PULL {
+        for _ in self.hosts_with(image, Presence::Pulling, run, index).count()..=waiting / STEPS_PER_PULL {
             let Some(other) = self.better_host(host, run, index).cloned() else { return };
             self.fleet.image_hosts.set(image, &other, Presence::Pulling, self.fleet.tick);
             self.tell(&other, run.pull_of(index), out);
@@ -239,18 +260,19 @@ impl Core {
         ((is_late || is_crowded) && self.could_start(other, run, index, pulls)).then_some(other)
     }
 
-    /// The least loaded of the hosts that could run a step, and neither have nor pull an image. A host with most
-    /// of the image's layers may be ahead of the others by as many steps as it has slots.
+    /// The least loaded of the sampled hosts that could run a step, and neither have nor pull an image. A host with
+    /// most of the image's layers may be ahead of the others by as many steps as it has slots.
     fn next_host(&self, reference: &str, run: &Run, index: usize) -> Option<&WorkerId> {
         let hosts = &self.fleet.image_hosts;
-        let needs = self.needs(run, index);
         let image = ImageKey::of(reference);
         let family = Some(ImageKey::of_family(reference)).filter(|family| hosts.shares_layers(*family));
-        let able = self.slots.transferring(&run.planned(index).spec.pool).filter(|(worker, slots)| {
-            slots.slots > 0
-                && slots.meets(needs)
-                && hosts.presence(image, worker).is_none_or(|it| it == Presence::Lacking)
-        });
+        let mut sample = self.sample(run, index);
+        sample.extend(family.into_iter().flat_map(|family| self.sample_with_image(family, run, index)));
+        let able = sample.into_iter().filter_map(|worker| Some((worker, self.slots.of_worker(worker)?))).filter(
+            |(worker, slots)| {
+                slots.transfers() && hosts.presence(image, worker).is_none_or(|it| it == Presence::Lacking)
+            },
+        );
         let best = able.min_by_key(|(worker, slots)| {
             let pulls = hosts.pulls_of(worker);
             let is_full = !self.could_start(worker, run, index, pulls);
@@ -266,14 +288,8 @@ impl Core {
             && self.fleet.image_hosts.workers(run.image_key(index), Presence::Lacking).next().is_none()
     }
 
-    /// Whether a worker is eligible to run a step, ignoring its current load.
-    fn could_get(&self, worker: &WorkerId, run: &Run, index: usize) -> bool {
-        let serves = |slots: &WorkerSlots| slots.slots > 0 && slots.pool == run.planned(index).spec.pool;
-        self.slots.of_worker(worker).is_some_and(serves) && self.can_run(worker, self.needs(run, index))
-    }
-
     /// Whether a worker has a free slot and the memory for a step, after `before` others of its size.
-    fn could_start(&self, worker: &WorkerId, run: &Run, index: usize, before: usize) -> bool {
+    pub(super) fn could_start(&self, worker: &WorkerId, run: &Run, index: usize, before: usize) -> bool {
         let size = run.size(index);
         self.slots
             .of_worker(worker)

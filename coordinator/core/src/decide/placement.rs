@@ -12,7 +12,7 @@ use longshore_protocol::{EngineId, PoolName, RunId, SnapshotId, WorkerId};
 use super::room::SizedStep;
 use super::{Core, Decision};
 use crate::journal::{ImageName, JobQueue, Millis};
-use crate::schedule::{Lane, Needs};
+use crate::schedule::{Lane, Needs, Search};
 use crate::state::{Run, StartSnapshot, StepFiles};
 
 /// Where a step's next attempt can go.
@@ -108,8 +108,9 @@ impl Core {
         // Avoid the previous attempt's worker. A broken host fails its attempts at once, so it always has the most free
         // slots.
         let before = run.steps[index].attempts.last().and_then(|attempt| attempt.queue.as_ref());
-        let open = self.open_anywhere(pool, needs, sized);
-        open.take(2).map(|worker| JobQueue::Worker(worker.clone())).min_by_key(|queue| Some(queue) == before)
+        let mut open = self.open_anywhere(pool, needs, sized).map(|worker| JobQueue::Worker(worker.clone())).peekable();
+        let first = open.peek().cloned();
+        open.find(|queue| Some(queue) != before).or(first)
     }
 
     /// The workers that could start this step at once, least loaded first. Used for steps that are not tied to a host.
@@ -119,7 +120,8 @@ impl Core {
         needs: Capabilities,
         sized: Option<&SizedStep>,
     ) -> impl Iterator<Item = &WorkerId> {
-        let free = self.slots.able_and_free(pool, needs, self.queued_in(pool));
+        let size = sized.map_or(Size::NONE, |step| step.wants.size);
+        let free = self.slots.able_and_free(pool, needs, size, self.queued_in(pool));
         free.filter(move |worker| sized.is_none_or(|step| self.fits(worker, sized) && self.can_run(worker, step.needs)))
     }
 
@@ -129,6 +131,10 @@ impl Core {
     }
 
     pub(super) fn place(&self, run: &Run, index: usize) -> Placement {
+        self.place_by(run, index, Search::Sample)
+    }
+
+    pub(super) fn place_by(&self, run: &Run, index: usize, search: Search) -> Placement {
         let gpus = self.too_few_gpus(run, index);
         if let Some(given) = gpus.filter(|_| !self.config.may_grow) {
             let wanted = run.planned(index).spec.features.shape.gpus;
@@ -140,8 +146,8 @@ impl Core {
             return Placement::Stranded;
         }
         let placed = match (run.kept_files(index), run.parent(index), &run.planned(index).image) {
-            (Some(files), ..) => self.place_on_kept_files(run, index, files),
-            (None, Some(parent), _) => self.place_child(run, index, parent),
+            (Some(files), ..) => self.place_on_kept_files(run, index, files, search),
+            (None, Some(parent), _) => self.place_child(run, index, parent, search),
             (None, None, Some(image)) => self.place_on_image(run, index, image),
             (None, None, None) => unreachable!("a step without a parent has an image"),
         };
@@ -157,7 +163,8 @@ impl Core {
         let Some(cached) = run.local_cache_name(index) else { return uncached(base) };
         let name = self.fleet.cached_name(&cached, image);
         let engines = self.fleet.who_has(&name).filter_map(|worker| Some(&self.slots.of_worker(worker)?.engine));
-        let mut workers = self.workers_beside(pool, engines.collect());
+        let engines = self.sample_with_snapshot(&name, run, index).unwrap_or_else(|| engines.collect());
+        let mut workers = self.workers_beside(pool, engines);
         // Do not wait for a worker that is not taking steps, because any other worker can run this step.
         let gpus = run.planned(index).spec.features.shape.gpus;
         workers
@@ -168,7 +175,7 @@ impl Core {
     }
 
     /// Places a step where its parent's files are.
-    fn place_child(&self, run: &Run, index: usize, parent: usize) -> Placement {
+    fn place_child(&self, run: &Run, index: usize, parent: usize, search: Search) -> Placement {
         let pool = &run.planned(index).spec.pool;
         let Some(files) = run.available_files(parent) else { return Placement::FilesLost(None) };
         if files.snapshot.is_none() && files.parked.is_none() {
@@ -182,7 +189,9 @@ impl Core {
         let base = Base::Parent { execution, attempt, snapshot: files.snapshot.clone(), image };
         let start = run.start_snapshot(index);
         let placed = match &start {
-            Some(start) => self.place_on_snapshot(needs, pool, start, owner, base),
+            Some(start) => {
+                self.place_on_snapshot(needs, pool, start, self.engines_for(run, index, start, search), owner, base)
+            }
             None => owner.map(|owner| Placement::on_worker(pool, owner, base)),
         };
         // P27, P30: if possible, rebuild the files on another worker instead of waiting. A worker with a full disk, or
@@ -195,20 +204,24 @@ impl Core {
                 Placement::FilesLost(self.fleet.unavailable(&workers[0]))
             }
             Some(placed) => placed,
+            // The journal does not know the copies of a cached snapshot that other runs have left behind.
+            None if self.awaits_lists() && start.as_ref().is_some_and(|it| it.id.is_cached()) => Placement::Stranded,
             None => self.out_of_reach(run, parent, pool, start.as_ref()),
         }
     }
 
-    /// Places a step on a host that has a snapshot or can fetch it. `None` if the snapshot cannot reach the pool.
+    /// Places a step on one of the `engines` that have a snapshot, or on a host that can fetch it. `None` if the
+    /// snapshot cannot reach the pool.
     pub(super) fn place_on_snapshot(
         &self,
         mut needs: Needs,
         pool: &PoolName,
         start: &StartSnapshot,
+        engines: BTreeSet<&EngineId>,
         owner: Option<WorkerId>,
         base: Base,
     ) -> Option<Placement> {
-        let mut workers = self.workers_beside(pool, self.engines_with(start));
+        let mut workers = self.workers_beside(pool, engines);
         // If no host with enough memory and CPUs can get the snapshot, accept a smaller host. Running alone on a host
         // that is too small is better than not running at all.
         if needs != needs.at_least()

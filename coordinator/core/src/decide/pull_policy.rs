@@ -56,7 +56,7 @@ impl Core {
             return false;
         }
         // Resolving is also how an image is pulled without holding a slot.
-        let is_new = || self.hosts_with(ImageKey::of(&name.reference), Presence::Here, run, step).is_empty();
+        let is_new = || self.hosts_with(ImageKey::of(&name.reference), Presence::Here, run, step).next().is_none();
         if run.seeks_its_image(step) && is_new() {
             return true;
         }

@@ -10,7 +10,7 @@ use longshore_protocol::{RunId, WorkerId};
 use super::Core;
 use super::ready_step::ready_step;
 use crate::journal::JobQueue;
-use crate::schedule::{Lane, Needs, Reservation, WorkerSlots};
+use crate::schedule::{Lane, Needs, Reservation, SAMPLE, WorkerSlots};
 use crate::state::{AttemptKey, Run, Stage};
 
 /// A waiting step that needs memory, CPUs or GPUs in addition to a slot.
@@ -122,12 +122,18 @@ impl Core {
         }
         let first = self.ready.first(lane, &self.shares)?;
         let step = self.sized(first.run, first.step)?;
-        let may_go = self.hosts_for(&step).any(|(worker, _)| self.may_queue(worker, Some(&step)));
+        let may_queue = |worker: &WorkerId| self.may_queue(worker, Some(&step));
+        // Only a pool-wide lane has more hosts than a sample.
+        let has_host_with_room = || {
+            let mut roomy = self.slots.with_room(lane.pool(), step.wants.size);
+            matches!(lane, Lane::Able(..)) && roomy.any(|worker| self.can_run(worker, step.needs) && may_queue(worker))
+        };
+        let may_go = self.hosts_for(&step).take(SAMPLE).any(|(worker, _)| may_queue(worker)) || has_host_with_room();
         (!may_go).then_some(step)
     }
 
     /// Reserves memory, CPUs and GPUs on one worker for a waiting step. An existing reservation stays on its worker. A
-    /// new one goes to the worker with the shortest wait.
+    /// new one goes to the worker with the shortest wait, among the least loaded ones.
     pub(super) fn reserve(&mut self, step: &SizedStep) {
         let lane = &step.wants.lane;
         let held = self.reservations.worker_of(lane);
@@ -136,7 +142,7 @@ impl Core {
         let wait = |(worker, slots): &(&WorkerId, &WorkerSlots)| {
             (Some(*worker) != held, self.reservations.at(worker).len(), slots.owned + slots.queued)
         };
-        let worker = kept.or_else(|| Some(self.hosts_for(step).min_by_key(wait)?.0)).cloned();
+        let worker = kept.or_else(|| Some(self.hosts_for(step).take(SAMPLE).min_by_key(wait)?.0)).cloned();
         if worker.as_ref() != held {
             self.release_room(lane);
         }

@@ -9,6 +9,7 @@ use longshore_protocol::{RunId, WorkerId};
 use super::placement::Placement;
 use super::{Core, Decision};
 use crate::journal::{End, Millis, RetryCause};
+use crate::schedule::Search;
 use crate::state::{AttemptKey, AttemptState, Run, Step};
 
 /// The default of `--orphan`, for a worker whose `hello` was lost: heartbeats do not include the value.
@@ -34,15 +35,16 @@ impl Core {
     }
 
     /// Places a sandbox on a host that has its files or can fetch them. These files cannot be rebuilt if they are lost.
-    pub(super) fn place_on_kept_files(&self, run: &Run, index: usize, files: &KeptFiles) -> Placement {
+    pub(super) fn place_on_kept_files(&self, run: &Run, index: usize, files: &KeptFiles, search: Search) -> Placement {
         let pool = &run.planned(index).spec.pool;
         let made_by = &files.made_by;
         let snapshot = Some(files.snapshot.clone());
         let image = files.image;
         let base = Base::Parent { execution: made_by.execution, attempt: made_by.attempt, snapshot, image };
         let start = run.start_snapshot(index).expect("it has kept files");
-        let is_lost = self.engines_with(&start).is_empty();
-        self.place_on_snapshot(self.needs(run, index), pool, &start, None, base).unwrap_or_else(|| {
+        let engines = self.engines_for(run, index, &start, search);
+        let is_lost = engines.is_empty() && !self.awaits_lists();
+        self.place_on_snapshot(self.needs(run, index), pool, &start, engines, None, base).unwrap_or_else(|| {
             if is_lost {
                 Placement::Impossible(InfraCause::SnapshotLost.with("no host has its files any more"))
             } else {

@@ -17,9 +17,14 @@ impl Core {
         let pool = &run.planned(index).spec.pool;
         for (name, image) in run.scarce_images(index) {
             let narrowed = match &placed {
-                Placement::Pool(base) => {
-                    self.place_on_snapshot(self.needs(run, index), pool, &image, None, base.clone())
-                }
+                Placement::Pool(base) => self.place_on_snapshot(
+                    self.needs(run, index),
+                    pool,
+                    &image,
+                    self.engines_with(&image),
+                    None,
+                    base.clone(),
+                ),
                 Placement::Beside(beside) => self.place_among(run, index, beside, &image),
                 _ => break,
             };

@@ -79,9 +79,8 @@ impl Core {
         if !run.can_compare_sources(index) {
             return Err("the sources of this run have no manifest");
         }
-        let live = self.state.workers.values().filter(|worker| worker.alive).map(|worker| &worker.hello);
-        let mut unable = live.filter(|hello| !hello.capabilities.has(Capability::SourceUpdates));
-        if unable.any(|hello| run.pipeline.steps.iter().any(|step| step.spec.pool == hello.pool)) {
+        let mut outdated = self.slots.pools_lacking(Capability::SourceUpdates);
+        if outdated.any(|pool| run.pipeline.steps.iter().any(|step| step.spec.pool == *pool)) {
             return Err("a worker is too old to update them");
         }
         // Treat the record as a cache miss if its snapshot is gone. Rebuilding the snapshot would run the step on the

@@ -14,7 +14,7 @@ use super::placement::Placement;
 use super::ready_step::ready_step;
 use super::{Core, Decision};
 use crate::journal::Millis;
-use crate::schedule::{Demand, DemandKey, Lane, Needs, Requirements, WorkerSlots};
+use crate::schedule::{Demand, DemandKey, Lane, Needs, Requirements, SAMPLE, Search, WorkerSlots};
 use crate::state::{RowSet, Run, StartSnapshot, is_of_row};
 
 /// The maximum number of concurrent transfers per worker. An idle host must not fetch every snapshot that has steps
@@ -61,14 +61,18 @@ impl Core {
     /// Picks one snapshot that steps are still waiting to start from, and spreads those steps over more hosts. Called
     /// after the job queues were filled. Returns `false` once nothing is left to do.
     pub(super) fn spread(&mut self, now: Millis, out: &mut Decision) -> bool {
-        let Some(key) = self.demands.next_changed() else { return false };
+        let Some((key, search)) = self.demands.next_changed() else { return false };
         let Some((id, index)) = self.demands.get(&key).map(Demand::any) else { return true };
         let is_current = self.demand_key(id, index).as_ref() == Some(&key);
-        match (self.place(&self.state.runs[&id], index), self.demands.has_no_host(id, index)) {
+        match (self.place_by(&self.state.runs[&id], index, search), self.demands.has_no_host(id, index)) {
             (Placement::Beside(beside), false) if is_current => {
                 let hosts = Hosts { holders: &beside.workers, to: None };
                 for (snapshot, _) in &key.snapshots {
-                    self.order_transfers(&key, snapshot, hosts, now, out);
+                    // Whether another copy pays off depends on all holders. If there are many, that is decided only on
+                    // each tick and after each transfer.
+                    if search == Search::All || self.fleet.listed_by(snapshot).len() <= SAMPLE {
+                        self.order_transfers(&key, snapshot, hosts, now, out);
+                    }
                 }
                 self.share_steps(&key, &beside.workers, now);
             }
@@ -92,12 +96,15 @@ impl Core {
         let open = holders.iter().filter_map(|worker| self.slots.of_worker(worker)).filter(|slots| slots.slots > 0);
         let engines: BTreeSet<EngineId> = open.map(|slots| slots.engine.clone()).collect();
         let lane_of = |engine: &EngineId| Lane::Engine(key.pool.clone(), engine.clone(), Size::NONE);
+        // The Engine with the most steps, which is searched again only after steps have moved.
+        let mut busiest = None;
         for engine in &engines {
             let Some(demand) = self.demands.get(key).filter(|demand| !demand.lanes.contains_key(&Some(engine.clone())))
             else {
                 continue;
             };
-            let Some((Some(from), steps)) = demand.lanes.iter().max_by_key(|(_, steps)| steps.len()) else { continue };
+            busiest = busiest.or_else(|| demand.lanes.iter().max_by_key(|(_, steps)| steps.len())?.0.clone());
+            let (Some(from), Some(steps)) = (&busiest, demand.lanes.get(&busiest)) else { continue };
             let last = steps.last().and_then(|(id, index)| self.sized(*id, *index));
             let starts_on = |engine: &EngineId| {
                 self.has_free_slot(&lane_of(engine))
@@ -113,9 +120,10 @@ impl Core {
                 if let Some(from) = self.ready.remove(&step) {
                     self.lane_shrank(&from);
                 }
-                self.ready.put(to, &step, self.state.step(id, index).ready_at);
+                self.ready.put(to, &step);
                 self.demands.put(Arc::clone(key), Some(engine.clone()), id, index, now);
             }
+            busiest = None;
         }
     }
 

@@ -165,12 +165,6 @@ impl Queues {
         queue.map_or_default(|queue| queue.jobs.values().map(|job| job.key).collect())
     }
 
-    /// All jobs that no worker has accepted yet. Queues are kept short, so there is at most about one such job per
-    /// slot.
-    pub(crate) fn jobs(&self) -> impl Iterator<Item = AttemptKey> {
-        self.places.keys().copied()
-    }
-
     /// The number of unclaimed jobs in a queue.
     pub(crate) fn len(&self, name: &JobQueue) -> usize {
         self.by_name.get(name).map_or(0, |queue| queue.jobs.len())

@@ -35,7 +35,16 @@ pub(crate) struct Demands {
     /// The group of each step, and the Engine that the step is waiting for. INVARIANT: the exact reverse index of
     /// `all`.
     places: BTreeMap<(RunId, usize), (DemandKey, Option<EngineId>)>,
-    changed: BTreeSet<DemandKey>,
+    /// The groups to reconsider.
+    changed: BTreeMap<DemandKey, Search>,
+}
+
+/// Which of the hosts with a snapshot are looked at, if there are many.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Search {
+    /// A few, which is what each event can afford.
+    Sample,
+    All,
 }
 
 /// The steps of one pool that wait to start from one snapshot.
@@ -44,6 +53,8 @@ pub(crate) struct Demand {
     /// The steps, grouped by the Docker Engine that they are waiting for. The key is `None` while no host of the pool
     /// can run them. INVARIANT: no set is empty.
     pub(crate) lanes: BTreeMap<Option<EngineId>, BTreeSet<(RunId, usize)>>,
+    /// The number of steps in `lanes`.
+    steps: usize,
     /// When this group last made progress: when its first step began to wait, or when a step that uses the same
     /// snapshot last ended.
     progress_at: Millis,
@@ -52,7 +63,7 @@ pub(crate) struct Demand {
 
 impl Demand {
     pub(crate) fn len(&self) -> usize {
-        self.lanes.values().map(BTreeSet::len).sum()
+        self.steps
     }
 
     /// One of the waiting steps, preferably a step that has no host yet.
@@ -74,9 +85,11 @@ impl Demands {
         self.remove(id, index);
         let entry = self.all.entry(key);
         let key = Arc::clone(entry.key());
-        let demand = entry.or_insert_with(|| Demand { lanes: BTreeMap::new(), progress_at: now, step_ms: None });
+        let demand =
+            entry.or_insert_with(|| Demand { lanes: BTreeMap::new(), steps: 0, progress_at: now, step_ms: None });
         demand.lanes.entry(engine.clone()).or_default().insert((id, index));
-        self.changed.insert(Arc::clone(&key));
+        demand.steps += 1;
+        self.changed.entry(Arc::clone(&key)).or_insert(Search::Sample);
         self.places.insert((id, index), (key, engine));
     }
 
@@ -85,13 +98,14 @@ impl Demands {
         let demand = self.all.get_mut(&key).expect("a place names a demand");
         let lane = demand.lanes.get_mut(&engine).expect("a place names a lane");
         lane.remove(&(id, index));
+        demand.steps -= 1;
         if lane.is_empty() {
             demand.lanes.remove(&engine);
         }
         if demand.lanes.is_empty() {
             self.all.remove(&key);
         } else {
-            self.changed.insert(key);
+            self.changed.entry(key).or_insert(Search::Sample);
         }
     }
 
@@ -110,15 +124,15 @@ impl Demands {
         let Some(demand) = self.all.get_mut(&key) else { return };
         demand.step_ms = Some(demand.step_ms.map_or(took_ms, |before| (before * 3 + took_ms) / 4));
         demand.progress_at = now;
-        self.changed.insert(key);
+        self.changed.entry(key).or_insert(Search::Sample);
     }
 
     /// Marks all groups of waiting steps to be reconsidered. Called when time has passed or a transfer has ended.
     pub(crate) fn mark_all_changed(&mut self) {
-        self.changed.extend(self.all.keys().cloned());
+        self.changed.extend(self.all.keys().map(|key| (Arc::clone(key), Search::All)));
     }
 
-    pub(crate) fn next_changed(&mut self) -> Option<DemandKey> {
+    pub(crate) fn next_changed(&mut self) -> Option<(DemandKey, Search)> {
         self.changed.pop_first()
     }
 }

@@ -8,6 +8,7 @@
 //!
 //! [`Demands`] groups the same steps by the snapshot that they start from, and [`EqualSteps`] by their cache key.
 
+mod by_room;
 mod demand;
 mod equal;
 mod fair_share;
@@ -18,7 +19,7 @@ mod ready;
 mod run_groups;
 mod slots;
 
-pub(crate) use self::demand::{Demand, DemandKey, Demands, Requirements};
+pub(crate) use self::demand::{Demand, DemandKey, Demands, Requirements, Search};
 pub(crate) use self::equal::EqualSteps;
 pub use self::fair_share::WEIGHT_MAX;
 pub(crate) use self::fair_share::{FairShare, is_behind};
@@ -26,4 +27,4 @@ pub(crate) use self::groups::{GroupMember, GroupName, Groups};
 pub(crate) use self::loads::{Loads, Reservation, Reservations};
 pub(crate) use self::ready::{Lane, Ready, ReadyStep};
 pub(crate) use self::run_groups::RunGroups;
-pub(crate) use self::slots::{Needs, Slots, WorkerSlots};
+pub(crate) use self::slots::{Needs, SAMPLE, Slots, WorkerSlots};

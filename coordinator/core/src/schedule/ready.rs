@@ -14,7 +14,6 @@ use longshore_protocol::{EngineId, PoolName, RunId, WorkerId};
 
 use super::fair_share::FairShare;
 use super::least_first::LeastFirst;
-use crate::journal::Millis;
 
 /// A waiting line for steps that can go to the same workers and have similar resource needs (the same
 /// [class](Size::class)). A step that is waiting for resources blocks only steps of the same class.
@@ -64,8 +63,8 @@ impl Lane {
 pub(crate) struct Ready {
     /// The waiting steps of each lane. INVARIANT: no lane is empty.
     lanes: BTreeMap<Lane, Waiting>,
-    /// The lane of each step, and since when it is ready. INVARIANT: the exact reverse of the lanes' contents.
-    places: BTreeMap<RunId, BTreeMap<usize, (Arc<Lane>, Millis)>>,
+    /// The lane of each step. INVARIANT: the exact reverse of the lanes' contents.
+    places: BTreeMap<RunId, BTreeMap<usize, Arc<Lane>>>,
     /// The lanes to check again, because their workers might have room now. The lanes of single workers come first,
     /// because their steps reuse containers that would otherwise sit idle.
     changed: BTreeSet<Lane>,
@@ -75,8 +74,6 @@ pub(crate) struct Ready {
 struct Waiting {
     lane: Arc<Lane>,
     steps: usize,
-    /// How many of the lane's steps became ready at each moment.
-    since: BTreeMap<Millis, u32>,
     /// The order of tenants, used for pool-wide lanes, where many tenants may wait. Other lanes have few tenants and
     /// use a linear search.
     order: LeastFirst<Arc<str>, (u64, usize)>,
@@ -126,20 +123,18 @@ impl ReadyStep {
 
 impl Ready {
     pub(crate) fn lane_of(&self, run: RunId, step: usize) -> Option<&Arc<Lane>> {
-        self.places.get(&run)?.get(&step).map(|(lane, _)| lane)
+        self.places.get(&run)?.get(&step)
     }
 
-    pub(crate) fn put(&mut self, lane: Lane, step: &ReadyStep, since: Millis) {
+    pub(crate) fn put(&mut self, lane: Lane, step: &ReadyStep) {
         let waiting = self.lanes.entry(lane).or_insert_with_key(|lane| Waiting {
             lane: Arc::new(lane.clone()),
             steps: 0,
-            since: BTreeMap::new(),
             order: LeastFirst::default(),
             tenants: BTreeMap::new(),
         });
         waiting.steps += 1;
-        *waiting.since.entry(since).or_default() += 1;
-        self.places.entry(step.run).or_default().insert(step.step, (Arc::clone(&waiting.lane), since));
+        self.places.entry(step.run).or_default().insert(step.step, Arc::clone(&waiting.lane));
         waiting.order.insert(&step.tenant);
         let levels = waiting.tenants.entry(Arc::clone(&step.tenant)).or_default();
         let level = levels.entry(Reverse(step.priority)).or_default();
@@ -152,17 +147,12 @@ impl Ready {
     /// Removes a step, and returns the lane in which it was waiting.
     pub(crate) fn remove(&mut self, step: &ReadyStep) -> Option<Arc<Lane>> {
         let of_run = self.places.get_mut(&step.run)?;
-        let (lane, since) = of_run.remove(&step.step)?;
+        let lane = of_run.remove(&step.step)?;
         if of_run.is_empty() {
             self.places.remove(&step.run);
         }
         let waiting = self.lanes.get_mut(&*lane).expect("a place names a lane");
         waiting.steps -= 1;
-        let of_moment = waiting.since.get_mut(&since).expect("a place names a moment of its lane");
-        *of_moment -= 1;
-        if *of_moment == 0 {
-            waiting.since.remove(&since);
-        }
         let levels = waiting.tenants.get_mut(&step.tenant).expect("a place names its tenant's lane");
         let level = levels.get_mut(&Reverse(step.priority)).expect("a step keeps its priority");
         let steps = level.runs.get_mut(&step.run).expect("a place names its run's lane");
@@ -242,20 +232,6 @@ impl Ready {
     /// The number of steps in a lane.
     pub(crate) fn len(&self, lane: &Lane) -> usize {
         self.lanes.get(lane).map_or(0, |waiting| waiting.steps)
-    }
-
-    /// The number of steps in all lanes of each pool.
-    pub(crate) fn by_pool(&self) -> BTreeMap<&PoolName, usize> {
-        let mut pools = BTreeMap::new();
-        for (lane, waiting) in &self.lanes {
-            *pools.entry(lane.pool()).or_default() += waiting.steps;
-        }
-        pools
-    }
-
-    /// For each waiting line, returns its pool and the time at which its oldest step became ready.
-    pub(crate) fn oldest(&self) -> impl Iterator<Item = (&PoolName, Millis)> {
-        self.lanes.iter().filter_map(|(lane, waiting)| Some((lane.pool(), *waiting.since.first_key_value()?.0)))
     }
 
     /// Marks a lane to be checked again, because it may have room now or its order may have changed.

@@ -12,6 +12,11 @@ use longshore_protocol::capacity::{Capacity, Size};
 use longshore_protocol::pull::PullPolicy;
 use longshore_protocol::{EngineId, PoolName, WorkerId};
 
+use super::by_room::{ByRoom, covers};
+
+/// How many hosts a placement compares, out of any number. The best of 16 random hosts is usually among the best tenth.
+pub(crate) const SAMPLE: usize = 16;
+
 /// The slots of all live workers, by worker and by pool.
 #[derive(Debug, Default)]
 pub(crate) struct Slots {
@@ -24,6 +29,12 @@ pub(crate) struct Slots {
     idle: BTreeMap<PoolName, BTreeSet<WorkerId>>,
     /// By pool: all workers, the one with the least [load](WorkerSlots::load) first.
     by_load: BTreeMap<PoolName, BTreeSet<(isize, WorkerId)>>,
+    /// By pool: all workers, sorted by their ids.
+    members: BTreeMap<PoolName, Vec<WorkerId>>,
+    /// By pool: the workers that have a spare slot.
+    by_room: BTreeMap<PoolName, ByRoom>,
+    /// For each pool, the number of workers with each set of capabilities.
+    versions: Census<Capabilities>,
     /// For each pool, the number of workers with each combination of capacity and capabilities. Only workers that are
     /// accepting jobs and have reported their capacity are counted.
     kinds: Census<(Capacity, Capabilities)>,
@@ -90,6 +101,8 @@ pub(crate) struct WorkerSlots {
     pub(crate) used: Size,
     /// The worker's `--pull`. Workers before 0.4.0 have none.
     pub(crate) pull: Option<PullPolicy>,
+    /// Whether this leader has had a list of the worker's snapshots.
+    pub(crate) has_listed: bool,
 }
 
 /// The totals over a pool's live workers.
@@ -100,6 +113,8 @@ pub(crate) struct PoolSlots {
     pinning_slots: usize,
     /// How many workers have reported their capacity.
     pub(crate) measured: usize,
+    /// How many workers have not listed their snapshots yet.
+    pub(crate) unlisted: usize,
     /// The slots of the workers that read the pool's second queue, which holds the jobs that need features added after
     /// 0.1.0 (P28).
     pub(crate) pool2_slots: usize,
@@ -123,6 +138,20 @@ impl WorkerSlots {
     /// The worker's load: negative while it has spare slots, and otherwise the number of jobs waiting for a slot.
     fn load(&self) -> isize {
         (self.owned + self.queued).cast_signed() - self.slots.cast_signed()
+    }
+
+    /// The most that a step can need and still start at once. `None` without a spare slot.
+    fn room(&self) -> Option<Size> {
+        // A step that is too large for a host can run there alone.
+        let is_limited = self.used != Size::NONE;
+        let free = |limit: Option<u64>, used: u64| {
+            limit.filter(|_| is_limited).map_or(u64::MAX, |limit| limit.saturating_sub(used))
+        };
+        (self.spare() > 0).then(|| Size {
+            memory_bytes: free(self.capacity.memory_bytes, self.used.memory_bytes),
+            millicpus: free(self.capacity.millicpus, self.used.millicpus),
+            gpus: u64::from(self.capacity.gpus).saturating_sub(self.used.gpus),
+        })
     }
 
     pub(crate) fn meets(&self, needs: Needs) -> bool {
@@ -177,9 +206,13 @@ impl Slots {
         }
         recount(&mut self.kinds, [before.as_ref(), now.as_ref()], WorkerSlots::kind);
         recount(&mut self.policies, [before.as_ref(), now.as_ref()], |slots| slots.pull);
+        recount(&mut self.versions, [before.as_ref(), now.as_ref()], |slots| Some(slots.capabilities));
+        self.update_members(worker, before.as_ref(), now.as_ref());
+        self.update_room(worker, before.as_ref(), now.as_ref());
         if let Some(before) = &before {
             let pool = self.pools.entry(before.pool.clone()).or_default();
             pool.workers -= 1;
+            pool.unlisted -= usize::from(!before.has_listed);
             pool.pinning_slots -= before.pinning_slots();
             pool.measured -= usize::from(!before.capacity.is_unknown());
             pool.pool2_slots -= before.pool2_slots();
@@ -201,6 +234,7 @@ impl Slots {
         if let Some(now) = now {
             let pool = self.pools.entry(now.pool.clone()).or_default();
             pool.workers += 1;
+            pool.unlisted += usize::from(!now.has_listed);
             pool.pinning_slots += now.pinning_slots();
             pool.measured += usize::from(!now.capacity.is_unknown());
             pool.pool2_slots += now.pool2_slots();
@@ -218,6 +252,35 @@ impl Slots {
             self.workers.insert(worker.clone(), now);
         }
         before
+    }
+
+    fn update_members(&mut self, worker: &WorkerId, before: Option<&WorkerSlots>, now: Option<&WorkerSlots>) {
+        let [left, joined] = [before, now].map(|slots| slots.map(|slots| &slots.pool));
+        if left == joined {
+            return;
+        }
+        if let Some(members) = left.and_then(|pool| self.members.get_mut(pool))
+            && let Ok(place) = members.binary_search(worker)
+        {
+            members.remove(place);
+        }
+        if let Some(pool) = joined {
+            let members = self.members.entry(pool.clone()).or_default();
+            members.insert(members.partition_point(|other| other < worker), worker.clone());
+        }
+    }
+
+    fn update_room(&mut self, worker: &WorkerId, before: Option<&WorkerSlots>, now: Option<&WorkerSlots>) {
+        let [before, now] = [before, now].map(|slots| slots.and_then(|slots| Some((&slots.pool, slots.room()?))));
+        if before == now {
+            return;
+        }
+        if let Some((pool, room)) = before {
+            self.by_room.entry(pool.clone()).or_default().remove(worker, room);
+        }
+        if let Some((pool, room)) = now {
+            self.by_room.entry(pool.clone()).or_default().insert(worker, room);
+        }
     }
 
     /// The strictest `--pull` of a pool's live workers. `None` if all of them are older than 0.4.0.
@@ -260,6 +323,24 @@ impl Slots {
         self.pools.keys()
     }
 
+    /// The pools in which some worker lacks a capability.
+    pub(crate) fn pools_lacking(&self, capability: Capability) -> impl Iterator<Item = &PoolName> {
+        let lacking = self.versions.iter().filter(move |(_, all)| all.keys().any(|its| !its.has(capability)));
+        lacking.map(|(pool, _)| pool)
+    }
+
+    /// The live workers of a pool, sorted by their ids.
+    pub(crate) fn members(&self, pool: &PoolName) -> &[WorkerId] {
+        self.members.get(pool).map_or(&[], Vec::as_slice)
+    }
+
+    /// The workers of a pool that have a spare slot and room for `size`, ignoring reservations. Those with the most
+    /// room come first. A worker can appear up to three times.
+    pub(crate) fn with_room<'a>(&'a self, pool: &PoolName, size: Size) -> impl Iterator<Item = &'a WorkerId> + use<'a> {
+        let candidates = self.by_room.get(pool).into_iter().flat_map(move |all| all.candidates(size));
+        candidates.filter(move |worker| self.workers[*worker].room().is_some_and(|room| covers(room, size)))
+    }
+
     /// The workers of a pool that have these capabilities, the least loaded first.
     pub(crate) fn able(&self, pool: &PoolName, needs: Capabilities) -> impl Iterator<Item = (&WorkerId, &WorkerSlots)> {
         let all = self.by_load.get(pool).into_iter().flatten().map(|(_, worker)| (worker, &self.workers[worker]));
@@ -269,19 +350,25 @@ impl Slots {
     /// The workers that have these capabilities and a free slot that no queued job will take. `pool_queued` is the
     /// number of jobs in the pool's shared queues. Busy workers are excluded, because a job in a worker's own queue
     /// cannot move to another worker that becomes free sooner.
+    ///
+    /// The least loaded workers come first. After a [`SAMPLE`] of them come only those [with room](Self::with_room) for
+    /// `size`, because sandboxes can fill the memory of many hosts whose slots are free.
     pub(crate) fn able_and_free(
         &self,
         pool: &PoolName,
         needs: Capabilities,
+        size: Size,
         pool_queued: usize,
     ) -> impl Iterator<Item = &WorkerId> {
         let has_spare = pool_queued < self.of_pool(pool).spare;
-        self.able(pool, needs).take_while(move |(_, slots)| has_spare && slots.spare() > 0).map(|(worker, _)| worker)
+        let least_loaded = self.able(pool, needs).take(SAMPLE).take_while(|(_, slots)| slots.spare() > 0);
+        let others = self.with_room(pool, size).filter(move |worker| self.workers[*worker].capabilities.covers(needs));
+        least_loaded.map(|(worker, _)| worker).chain(others).take_while(move |_| has_spare)
     }
 
     /// The workers of a pool that can push and fetch snapshots, and resolve image names.
     pub(crate) fn transferring(&self, pool: &PoolName) -> impl Iterator<Item = (&WorkerId, &WorkerSlots)> {
-        self.workers.iter().filter(move |(_, slots)| slots.transfers() && slots.pool == *pool)
+        self.members(pool).iter().map(|worker| (worker, &self.workers[worker])).filter(|(_, slots)| slots.transfers())
     }
 
     /// The workers that support transfers and have a spare slot.

@@ -7,7 +7,7 @@
 #[path = "../core_rules/harness/simulated_fleet.rs"]
 mod simulated_fleet;
 #[path = "../core_rules/harness/steps.rs"]
-mod steps;
+pub(crate) mod steps;
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -156,7 +156,7 @@ fn duration(job: &Job) -> Millis {
     1_000 + u64::try_from(job.execution.0.as_u128() % 9_000).unwrap()
 }
 
-fn resident_bytes() -> f64 {
+pub(crate) fn resident_bytes() -> f64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
     resident.trim().trim_end_matches(" kB").trim().parse::<f64>().unwrap() * 1024.0
