@@ -1,7 +1,7 @@
 //! Handles the `Idempotency-Key` header. A repeated `POST` gets the stored response of the first successful request
 //! with the same key.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
 use axum::body::{Body, to_bytes};
@@ -31,7 +31,7 @@ const KEEP_MS: Millis = 24 * 60 * 60 * 1000;
 pub(crate) struct Keys {
     sandboxes: Arc<Sandboxes>,
     /// A lock for each key whose request is being served. A concurrent repeat waits for it.
-    locks: parking_lot::Mutex<BTreeMap<String, Weak<Mutex<()>>>>,
+    locks: parking_lot::Mutex<HashMap<String, Weak<Mutex<()>>>>,
 }
 
 /// An extension of a request with a key. It is equal for the tries of one request of one tenant.
@@ -98,7 +98,12 @@ impl Keys {
 
     fn lock_of(&self, id: &str) -> Arc<Mutex<()>> {
         let mut locks = self.locks.lock();
-        locks.retain(|_, lock| lock.strong_count() > 0);
+        // Drop unused locks only when the map is full, because thousands of requests may be in progress.
+        if locks.len() == locks.capacity() {
+            locks.retain(|_, lock| lock.strong_count() > 0);
+            let used = locks.len();
+            locks.reserve(used);
+        }
         let lock = locks.get(id).and_then(Weak::upgrade).unwrap_or_default();
         locks.insert(id.to_owned(), Arc::downgrade(&lock));
         lock

@@ -23,9 +23,7 @@ use crate::error::Refusal;
 pub(crate) async fn check(service: &Service, request: &Parts, worker: &str) -> Result<(), Refusal> {
     let caller = identify(service, request).await?;
     caller.require(Scope::Worker)?;
-    // Refuse a token with the `submit` scope, unless it is an admin's. This keeps out the tenants' tokens from
-    // `--tokens`, which have the `worker` scope as well as `submit`.
-    if caller.grant.allows(Scope::Submit) && !caller.grant.allows(Scope::Admin) {
+    if caller.is_tenant() {
         let reason = "a tenant's token cannot serve sandboxes; give workers a token from `token add --scopes worker`";
         return Err(Refusal::new(StatusCode::FORBIDDEN, reason));
     }

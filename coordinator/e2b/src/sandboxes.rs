@@ -358,8 +358,7 @@ fn described(sandboxes: &Sandboxes, domain: &Domain, record: &Record) -> Value {
 /// host is unknown.
 fn cpu_count(sandboxes: &Sandboxes, record: &Record) -> u64 {
     let of_host = || {
-        let worker = &record.place()?.worker;
-        let host = sandboxes.service.workers().into_iter().find(|host| host.worker == *worker)?;
+        let host = sandboxes.host(&record.place()?.worker)?;
         Some(host.capacity.millicpus?.div_ceil(1000).max(1))
     };
     record.container.processors().or_else(of_host).unwrap_or(1)

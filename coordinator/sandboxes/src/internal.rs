@@ -80,13 +80,10 @@ impl Sandboxes {
 
     /// Whether a live worker is known to have a snapshot. A sandbox would otherwise wait for one to come back.
     pub async fn can_reach(&self, files: &KeptFiles) -> Result<bool, SandboxError> {
-        let mut workers = self.service.workers();
-        workers.retain(|worker| worker.alive);
-        if workers.iter().any(|worker| worker.engine == files.engine) {
+        if self.read_hosts(|all| all.iter().any(|worker| worker.alive && worker.engine == files.engine)) {
             return Ok(true);
         }
-        let listed = self.service.command(|reply| Request::Snapshots { reply }).await?;
-        let own = listed.iter().find(|view| view.snapshot == files.snapshot);
-        Ok(own.is_some_and(|view| workers.iter().any(|it| view.workers.contains(&it.worker))))
+        let names = vec![files.snapshot.clone()];
+        Ok(!self.service.command(|reply| Request::SnapshotsNamed { names, reply }).await?.is_empty())
     }
 }

@@ -14,6 +14,7 @@ use longshore_protocol::event::AttemptId;
 use longshore_protocol::features::{Egress, Features, Sandbox as Feature, Shape};
 use longshore_protocol::job::{Command, Network, Resources, StepSpec};
 use longshore_protocol::outcome::{CancelledBy, InfraCause};
+use longshore_protocol::policy::Policy;
 use longshore_protocol::{InfraStage, Outcome, RunId, StepName};
 use longshore_service::ServiceError;
 use longshore_service::caller::Caller;
@@ -22,6 +23,7 @@ use longshore_storage::store::runs::{RunFilter, RunPhase};
 use longshore_wire::runs::SANDBOX_LABEL;
 use tokio::time::timeout;
 
+use crate::run_watch::RunWatch;
 use crate::{SandboxError, Sandboxes};
 
 /// The name of the run of a client's sandbox, and of an internal one.
@@ -52,22 +54,26 @@ pub(crate) struct Started {
 
 impl Sandboxes {
     /// Submits a sandbox's run. The policy and the tenant's limits apply as they do to any other run.
-    pub(crate) async fn submit_launch(&self, by: &Caller, launch: &Launch) -> Result<RunId, SandboxError> {
-        let pipeline = self.pipeline_of(launch).await?;
-        self.submit(by, RunId::new(), pipeline).await
-    }
-
-    pub(crate) async fn submit(&self, by: &Caller, run: RunId, pipeline: Pipeline) -> Result<RunId, SandboxError> {
-        let ticket = Ticket { by: by.clone(), tenant: by.own_tenant()?, run, key: None };
+    pub(crate) async fn submit_launch(&self, by: &Caller, launch: &Launch) -> Result<RunWatch, SandboxError> {
+        let policy = self.service.policy().await?;
+        let pipeline = self.pipeline_of(launch, &policy)?;
+        let mut watch = self.watch_run(RunId::new())?;
+        watch.was_open = true;
+        let ticket = Ticket::of(by.clone(), Some(watch.run), None)?;
         let hash = hash(&pipeline)?;
-        match self.service.submit(ticket, pipeline, hash).await {
-            Ok(_) => Ok(run),
-            Err(ServiceError::OverLimit(reason)) => Err(SandboxError::NoRoom(reason)),
-            Err(error) => Err(error.into()),
+        match self.service.submit_under(&policy, &ticket, pipeline, hash).await.map_err(refusal)? {
+            None => Ok(watch),
+            Some(known) => Err(ServiceError::RunExists(known).into()),
         }
     }
 
-    pub(crate) async fn pipeline_of(&self, launch: &Launch) -> Result<Pipeline, SandboxError> {
+    pub(crate) async fn submit(&self, by: &Caller, run: RunId, pipeline: Pipeline) -> Result<RunId, SandboxError> {
+        let ticket = Ticket::of(by.clone(), Some(run), None)?;
+        let hash = hash(&pipeline)?;
+        self.service.submit(ticket, pipeline, hash).await.map(|_| run).map_err(refusal)
+    }
+
+    pub(crate) fn pipeline_of(&self, launch: &Launch, policy: &Policy) -> Result<Pipeline, SandboxError> {
         let Container { image, files, memory_bytes, cpus, equipment } = launch.container.clone();
         let is_internal = equipment.is_internal();
         // Most equipment must be known when a container is created.
@@ -90,7 +96,7 @@ impl Sandboxes {
         let mut step = self.step("sandbox", Parent::Image(image), Command::Argv(vec!["sandbox".to_owned()]));
         let sandbox = Feature { reserved_bytes: self.reserved_bytes(&launch.container), files, members, spares };
         step.spec.pool = pool.unwrap_or(step.spec.pool);
-        let sudo = self.service.policy().await?.of(&step.spec.pool).is_none_or(|rules| rules.sudo);
+        let sudo = policy.of(&step.spec.pool).is_none_or(|rules| rules.sudo);
         for service in &mut services {
             service.shape.sudo &= sudo;
         }
@@ -152,7 +158,8 @@ impl Sandboxes {
     }
 
     /// Waits until a sandbox accepts calls.
-    pub(crate) async fn wait_for_start(&self, run: RunId, template: &str) -> Result<Started, SandboxError> {
+    pub(crate) async fn wait_for_start(&self, watch: &mut RunWatch, template: &str) -> Result<Started, SandboxError> {
+        let run = watch.run;
         let started = |step: &StepView| {
             if let Some(outcome) = &step.outcome {
                 return Some(Err(not_started(outcome, run, template)));
@@ -163,31 +170,11 @@ impl Sandboxes {
             let is_in_spare = attempt.container.as_ref().is_some_and(|name| !name.contains(&step.execution.to_hex()));
             Some(Ok(Started { place: Place { claim, worker: attempt.worker.clone()? }, is_in_spare }))
         };
-        self.wait_for(run, started).await?
+        self.wait_for(watch, started).await?
     }
 
     pub(crate) async fn wait_for_end(&self, place: &Place) -> Result<Ending, SandboxError> {
-        self.wait_for(place.claim.run, |step| step.outcome.as_ref().map(ending_of)).await
-    }
-
-    /// Why the sandbox's run ended. `None` while the run is still open.
-    pub(crate) async fn ending(&self, run: RunId) -> Result<Option<Ending>, SandboxError> {
-        let Some(state) = self.service.store.run(run).await? else {
-            return Ok(Some(Ending::Lost("its run is no longer known".to_owned())));
-        };
-        Ok(state.view.steps.first().and_then(|step| step.outcome.as_ref()).map(ending_of))
-    }
-
-    async fn wait_for<T>(&self, run: RunId, find: impl Fn(&StepView) -> Option<T>) -> Result<T, SandboxError> {
-        let term = self.table.term().ok_or(ServiceError::NotLeading)?;
-        let mut saved = self.service.live.as_ref().ok_or(ServiceError::ReadOnly)?.feed.subscribe(run);
-        loop {
-            let state = self.service.store.run(run).await?.ok_or(ServiceError::NotFound("run"))?;
-            if let Some(found) = state.view.steps.first().and_then(&find) {
-                return Ok(found);
-            }
-            term.clone().within(saved.changed()).await.ok_or(ServiceError::NotLeading).map(drop)?;
-        }
+        self.wait_for(&mut self.watch_run(place.claim.run)?, |step| step.outcome.as_ref().map(ending_of)).await
     }
 
     /// The open runs of all sandboxes.
@@ -200,8 +187,9 @@ impl Sandboxes {
     /// Cancels a sandbox's run. When this returns, its processes are gone and its quota is free, unless the worker is
     /// unreachable.
     pub(crate) async fn cancel(&self, run: RunId) -> Result<(), SandboxError> {
+        let mut watch = self.watch_run(run)?;
         self.service.command(|reply| Request::Cancel { run, by: CancelledBy::User, reply }).await?;
-        drop(timeout(CANCEL_WAIT, self.wait_for(run, |step| step.outcome.as_ref().map(drop))).await);
+        drop(timeout(CANCEL_WAIT, self.wait_for(&mut watch, |step| step.outcome.as_ref().map(drop))).await);
         Ok(())
     }
 
@@ -218,6 +206,13 @@ pub(crate) fn pipeline(name: &str, label: &str, value: &str, steps: Vec<PlannedS
     Pipeline { name: name.to_owned(), labels, timeout_ms: None, no_cache: false, concurrency: None, steps }
 }
 
+fn refusal(error: ServiceError) -> SandboxError {
+    match error {
+        ServiceError::OverLimit(reason) => SandboxError::NoRoom(reason),
+        error => error.into(),
+    }
+}
+
 fn not_started(outcome: &Outcome, run: RunId, template: &str) -> SandboxError {
     match (outcome.cause(), outcome) {
         (Some(InfraCause::ImageMissing), Outcome::Infra { reason, .. }) => SandboxError::NotFound(format!(
@@ -232,7 +227,7 @@ fn not_started(outcome: &Outcome, run: RunId, template: &str) -> SandboxError {
     }
 }
 
-fn ending_of(outcome: &Outcome) -> Ending {
+pub(crate) fn ending_of(outcome: &Outcome) -> Ending {
     match outcome {
         Outcome::Passed | Outcome::TimedOut => Ending::TimedOut,
         Outcome::Cancelled { .. } => Ending::Killed,

@@ -36,6 +36,7 @@
 //! | `internal` | serves the sandboxes that the coordinator drives itself |
 //! | `upkeep` | handles timeouts, and notices sandboxes that have ended |
 //! | `launch`, `room`, `patience` | start a sandbox's run, and find memory for it |
+//! | `run_watch`, `hosts` | look at a sandbox's run and at its worker, without reading the store |
 //! | `call`, `links` | reach a sandbox's supervisor through its worker |
 //! | `table`, `census` | keep the records of all sandboxes in the leader's memory, and their totals |
 //! | `finish`, `config`, `error` | define types that the other modules share |
@@ -55,6 +56,7 @@ mod files;
 mod finish;
 #[cfg(test)]
 mod fixtures;
+mod hosts;
 mod internal;
 mod launch;
 mod lifecycle;
@@ -66,6 +68,7 @@ mod rebuilds;
 mod recipe;
 mod requests;
 mod room;
+mod run_watch;
 mod snapshots;
 mod startup;
 mod table;

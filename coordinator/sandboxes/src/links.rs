@@ -18,30 +18,48 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{Sandbox, Sandboxes};
 
+/// A worker's connections with their serial numbers, oldest first. There can be several, because a worker may reconnect
+/// before the leader notices that the previous connection has closed.
+type Connections = watch::Sender<Vec<(u64, Opener)>>;
+
 #[derive(Default)]
 pub(crate) struct Links {
-    /// Each worker's connections with their serial numbers, oldest first. There can be several, because a worker may
-    /// reconnect before the leader notices that the previous connection has closed.
-    all: Mutex<BTreeMap<WorkerId, Vec<(u64, Opener)>>>,
+    /// Each worker has a channel of its own, so that its connection wakes only the calls that wait for that worker.
+    all: Mutex<BTreeMap<WorkerId, Connections>>,
     last: AtomicU64,
-    opened: watch::Sender<()>,
 }
 
 impl Links {
     pub(crate) fn has(&self, worker: &WorkerId) -> bool {
-        self.all.lock().contains_key(worker)
+        self.all.lock().get(worker).is_some_and(|own| !own.borrow().is_empty())
     }
 
     /// Returns the worker's newest connection. If the worker is not connected, waits until it is.
     pub(crate) async fn of(&self, worker: &WorkerId) -> Opener {
-        let mut opened = self.opened.subscribe();
+        let mut own = self.all.lock().entry(worker.clone()).or_default().subscribe();
         loop {
-            let found = self.all.lock().get(worker).and_then(|own| own.last()).map(|(_, opener)| opener.clone());
-            match found {
+            let newest = own.borrow_and_update().last().map(|(_, opener)| opener.clone());
+            match newest {
                 Some(opener) => return opener,
-                // Ignore the result. The wait cannot fail, because `self` holds the sender.
-                None => drop(opened.changed().await),
+                // Ignore the result. The wait cannot fail, because a sender with receivers is not removed.
+                None => drop(own.changed().await),
             }
+        }
+    }
+
+    /// Returns the connection's serial number.
+    fn add(&self, worker: &WorkerId, opener: Opener) -> u64 {
+        let number = self.last.fetch_add(1, Ordering::Relaxed);
+        self.all.lock().entry(worker.clone()).or_default().send_modify(|own| own.push((number, opener)));
+        number
+    }
+
+    fn remove(&self, worker: &WorkerId, number: u64) {
+        let mut all = self.all.lock();
+        let Some(own) = all.get(worker) else { return };
+        own.send_modify(|own| own.retain(|(its, _)| *its != number));
+        if own.is_closed() && own.borrow().is_empty() {
+            all.remove(worker);
         }
     }
 }
@@ -51,10 +69,7 @@ impl Sandboxes {
     /// the next leader.
     pub async fn carry_link(&self, term: Term, worker: WorkerId, io: impl AsyncRead + AsyncWrite + Unpin) {
         let Ok((opener, carried)) = Opener::new(io).await else { return };
-        let links = &self.links;
-        let number = self.links.last.fetch_add(1, Ordering::Relaxed);
-        links.all.lock().entry(worker.clone()).or_default().push((number, opener));
-        links.opened.send_replace(());
+        let number = self.links.add(&worker, opener);
         let greeted = term.within(async {
             self.greet(&worker).await;
             std::future::pending::<()>().await;
@@ -64,19 +79,14 @@ impl Sandboxes {
             error = carried => tracing::debug!(%worker, %error, "a worker's connection for sandboxes has closed"),
             _ = greeted => {}
         }
-        links.all.lock().retain(|_, own| {
-            own.retain(|(its, _)| *its != number);
-            !own.is_empty()
-        });
+        self.links.remove(&worker, number);
     }
 
     /// Sends a call to each sandbox on a worker that has just connected. This gives a restarted worker the sandboxes'
     /// network rules, because every call includes them. A paused sandbox is told to pause again, in case the original
     /// request was lost with the previous connection.
     async fn greet(&self, worker: &WorkerId) {
-        let mut here = self.table.all();
-        here.retain(|sandbox| sandbox.record().place().is_some_and(|place| place.worker == *worker));
-        join_all(here.into_iter().map(|sandbox| self.remind(sandbox))).await;
+        join_all(self.table.on_worker(worker).into_iter().map(|sandbox| self.remind(sandbox))).await;
     }
 
     async fn remind(&self, sandbox: Arc<Sandbox>) {

@@ -26,6 +26,7 @@ use crate::launch::{Launch, Started};
 use crate::lifecycle::{self, Event};
 use crate::patience::Patience;
 use crate::requests::{Resumption, Wanted};
+use crate::run_watch::RunWatch;
 use crate::snapshots::check_storable;
 use crate::startup::SHELL;
 use crate::templates::Template;
@@ -111,8 +112,8 @@ impl Sandboxes {
             egress: egress.filter(|it| needs_proxy(it) && !template.container.equipment.is_offline()),
         };
         let created_at_ms = wall_ms();
-        let run = self.submit_launch(by, &launch).await?;
-        let Started { place, is_in_spare } = self.await_start(run, &launch, &patience).await?;
+        let mut watch = self.submit_launch(by, &launch).await?;
+        let Started { place, is_in_spare } = self.await_start(&mut watch, &launch, &patience).await?;
         let Launch { tenant, container, egress, .. } = launch;
         let record = Record {
             is_starting: template.service.is_some()
@@ -138,8 +139,8 @@ impl Sandboxes {
             state: lifecycle::first_state(place.clone(), timeout_ms, wall_ms()),
         };
         self.claim(&place, &record, extras.is_none()).await?;
-        let sandbox = self.or_cancel(run, self.insert(record).await).await?;
-        self.attend_in_background(&sandbox);
+        let sandbox = self.or_cancel(watch.run, self.insert(record).await).await?;
+        self.attend_in_background(&sandbox, Some(watch));
         if let Err(error) = self.start_service(&sandbox, template.setup.as_deref(), patience.leaves()).await {
             if let Err(error) = self.end(&sandbox, Ending::Failed(error.to_string())).await {
                 tracing::warn!(%error, "cannot end a sandbox whose start command failed");
@@ -166,13 +167,14 @@ impl Sandboxes {
     /// Waits until a sandbox's run has started, and frees memory for it meanwhile.
     async fn await_start(
         self: &Arc<Self>,
-        run: RunId,
+        watch: &mut RunWatch,
         launch: &Launch,
         patience: &Patience,
     ) -> Result<Started, SandboxError> {
+        let run = watch.run;
         tokio::select! {
             biased;
-            started = self.wait_for_start(run, &launch.template) => started,
+            started = self.wait_for_start(watch, &launch.template) => started,
             error = self.keep_making_room(run, &launch.container, patience) => self.cancel(run).await.and(Err(error)),
         }
     }
@@ -234,11 +236,11 @@ impl Sandboxes {
                 stored.container.files = Some(files.clone());
                 let launch = launch_of(&stored);
                 stored.reach.egress.clone_from(&launch.egress);
-                let run = self.submit_launch(&Caller::acting_for(&stored.tenant), &launch).await?;
-                let place = self.await_start(run, &launch, &patience).await?.place;
+                let mut watch = self.submit_launch(&Caller::acting_for(&stored.tenant), &launch).await?;
+                let place = self.await_start(&mut watch, &launch, &patience).await?.place;
                 let next = lifecycle::next(&stored, Event::Restart { place: place.clone(), timeout_ms }, wall_ms())?;
                 self.claim(&place, &next, false).await?;
-                self.or_cancel(run, self.update(sandbox, next, unwanted(files, 0)).await).await?;
+                self.or_cancel(watch.run, self.update(sandbox, next, unwanted(files, 0)).await).await?;
                 drop(turn);
                 Box::pin(self.start_service(sandbox, None, std::future::pending())).await.map(|()| true)
             }
@@ -268,7 +270,7 @@ impl Sandboxes {
 
     /// Checks that a sandbox's settings are valid and that the pool's policy allows them, without submitting a run.
     async fn check_launch(&self, launch: &Launch) -> Result<(), SandboxError> {
-        let pipeline = self.pipeline_of(launch).await?;
+        let pipeline = self.pipeline_of(launch, &self.service.policy().await?)?;
         longshore_pipeline::validate(&pipeline).map_err(SandboxError::Invalid)?;
         Ok(self.service.check_policy(&launch.tenant, &pipeline, by_step).await?)
     }

@@ -4,10 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use longshore_core::view::WaitsFor;
+use longshore_core::view::{WaitsFor, WorkerView};
 use longshore_documents::sandboxes::{Container, SandboxState};
 use longshore_driver::request::Request;
-use longshore_protocol::capacity::Capacity;
 use longshore_protocol::{RunId, WorkerId};
 use tokio::time::sleep;
 
@@ -84,9 +83,7 @@ impl Sandboxes {
     }
 
     async fn waits_for_room(&self, run: RunId) -> Result<Option<Waits>, SandboxError> {
-        let Some(step) = self.service.store.run(run).await?.and_then(|mut state| state.view.steps.pop()) else {
-            return Ok(None);
-        };
+        let Some(step) = self.step_of(&mut self.watch_run(run)?).await? else { return Ok(None) };
         let live = self.service.command(|reply| Request::LiveStep { run, execution: step.execution, reply }).await?;
         Ok(live.and_then(|live| match live.waits {
             Some(WaitsFor::Room { .. }) => Some(Waits::Anywhere),
@@ -100,17 +97,19 @@ impl Sandboxes {
     /// leave `bytes` free. Prefers the sandbox with the fewest failed evictions, and then the one that has been paused
     /// longest.
     fn gives_way(&self, waits: &Waits, bytes: u64) -> Option<Arc<Sandbox>> {
-        if self.table.census.paused() == 0 {
+        // Of all the requests that wait while memory is being freed, none needs to search the hosts.
+        if self.table.census.paused() == 0 || self.making_room.try_lock().is_err() {
             return None;
         }
-        let mut hosts = self.service.workers();
-        hosts.retain(|host| !host.draining && self.links.has(&host.worker));
-        let memory = |capacity: Capacity| capacity.memory_bytes.unwrap_or(u64::MAX);
+        let mut hosts: Vec<(WorkerId, u64)> = self.read_hosts(|all| {
+            let memory = |host: &WorkerView| (host.worker.clone(), host.capacity.memory_bytes.unwrap_or(u64::MAX));
+            all.iter().filter(|host| !host.draining).map(memory).collect()
+        });
+        hosts.retain(|(worker, _)| self.links.has(worker));
         // Cap the request at the largest host's memory, because an even larger sandbox runs alone on that host.
-        let bytes = bytes.min(hosts.iter().map(|host| memory(host.capacity)).max()?);
-        hosts.retain(|host| !matches!(waits, Waits::At(worker) if *worker != host.worker));
-        let paused =
-            hosts.iter().flat_map(|host| self.table.census.evictable(&host.worker, memory(host.capacity), bytes));
+        let bytes = bytes.min(hosts.iter().map(|(_, memory)| *memory).max()?);
+        hosts.retain(|(host, _)| !matches!(waits, Waits::At(worker) if worker != host));
+        let paused = hosts.iter().flat_map(|(worker, memory)| self.table.census.evictable(worker, *memory, bytes));
         let candidates = paused.filter_map(|sandbox| {
             let SandboxState::Stopped { paused_at_ms, .. } = sandbox.record().state else { return None };
             let is_idle = sandbox.turn.try_lock().is_ok();

@@ -103,7 +103,7 @@ impl Sandboxes {
             .place()
             .filter(|_| record.phase(wall_ms()) != Phase::Ended)
             .ok_or_else(|| SandboxError::unusable(&record))?;
-        let worker = self.service.workers().into_iter().find(|view| view.worker == place.worker);
+        let worker = self.host(&place.worker);
         let unknown =
             || SandboxError::Unreachable(record.id.clone(), format!("worker {} is not known yet", place.worker));
         let made_by = AttemptId { run: place.claim.run, execution: ExecutionId(ordered_id()), attempt: Attempt(1) };

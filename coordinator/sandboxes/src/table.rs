@@ -1,6 +1,6 @@
 //! The leader's in-memory copy of all sandbox records, so that calls do not have to read the store.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 use std::time::Duration;
@@ -9,6 +9,7 @@ use longshore_documents::sandbox_summary::PastSandboxes;
 use longshore_documents::sandboxes::{Phase, Record, SandboxRecords};
 use longshore_driver::clock_jumps::ClockReading;
 use longshore_driver::leadership::Term;
+use longshore_protocol::WorkerId;
 use longshore_protocol::process::{wall_ms, watch};
 use longshore_service::ServiceError;
 use longshore_storage::store::documents::{Collection as _, DocumentChanges};
@@ -28,6 +29,8 @@ const FORMER_RUNS_MAX: usize = 10;
 #[derive(Default)]
 pub(crate) struct Table {
     all: Mutex<BTreeMap<String, Arc<Sandbox>>>,
+    /// The ids of the sandboxes whose records name each worker.
+    by_worker: Mutex<BTreeMap<WorkerId, BTreeSet<String>>>,
     /// The ids of the sandboxes that earlier leaders have created, by their [`Record::request_id`].
     inherited: Mutex<BTreeMap<String, String>>,
     /// This coordinator's current term as the leader. It is set only after the sandbox records have been loaded into
@@ -104,6 +107,10 @@ impl Table {
     pub(crate) fn load(&self, term: Term, records: Vec<Record>) -> Vec<Arc<Sandbox>> {
         let by_request = |record: &Record| Some((record.request_id.clone()?, record.id.clone()));
         *self.inherited.lock() = records.iter().filter_map(by_request).collect();
+        self.by_worker.lock().clear();
+        for record in &records {
+            self.index(None, record);
+        }
         let entry = |record: Record| (record.id.clone(), Sandbox::new(record, term.clone()));
         *self.all.lock() = records.into_iter().map(entry).collect();
         let loaded = self.all();
@@ -115,6 +122,7 @@ impl Table {
     pub(crate) fn unload(&self) {
         self.term.send_replace(None);
         self.all.lock().clear();
+        self.by_worker.lock().clear();
         self.inherited.lock().clear();
     }
 
@@ -126,6 +134,24 @@ impl Table {
     /// All sandboxes, oldest first.
     pub(crate) fn all(&self) -> Vec<Arc<Sandbox>> {
         self.all.lock().values().cloned().collect()
+    }
+
+    /// The sandboxes whose containers are on a worker.
+    pub(crate) fn on_worker(&self, worker: &WorkerId) -> Vec<Arc<Sandbox>> {
+        let ids = self.by_worker.lock().get(worker).cloned().unwrap_or_default();
+        let all = self.all.lock();
+        ids.iter().filter_map(|id| all.get(id)).cloned().collect()
+    }
+
+    /// Files a sandbox under the worker that its new record names, instead of the one that it named `before`.
+    fn index(&self, before: Option<&WorkerId>, record: &Record) {
+        let mut by_worker = self.by_worker.lock();
+        if let Some(ids) = before.and_then(|worker| by_worker.get_mut(worker)) {
+            ids.remove(&record.id);
+        }
+        if let Some(place) = record.place() {
+            by_worker.entry(place.worker.clone()).or_default().insert(record.id.clone());
+        }
     }
 
     /// Removes a sandbox from memory. Its stored document expires by itself.
@@ -193,6 +219,7 @@ impl Sandboxes {
     pub(crate) async fn insert(&self, record: Record) -> Result<Arc<Sandbox>, SandboxError> {
         let term = self.term().await?;
         self.service.save(document(&record)).await?;
+        self.table.index(None, &record);
         let id = record.id.clone();
         let sandbox = Sandbox::new(record, term);
         self.table.all.lock().insert(id, Arc::clone(&sandbox));
@@ -215,6 +242,7 @@ impl Sandboxes {
         also.extend(PastSandboxes::keep(&record, wall_ms()));
         also.extend(document(&record));
         self.service.save(also).await?;
+        self.table.index(before.place().map(|place| &place.worker), &record);
         sandbox.record.send_replace((Arc::new(record), clock));
         Ok(())
     }

@@ -1,9 +1,10 @@
 //! The leader's background work for sandboxes. Supervisors enforce the timeouts, so none of this work is urgent.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::OptionFuture;
 use longshore_documents::sandboxes::{Ending, Phase, Record, SandboxRecords, SandboxState, read_pages, stored};
 use longshore_driver::clock_jumps::ClockReading;
 use longshore_driver::leadership::{Term, while_leading};
@@ -14,6 +15,7 @@ use tokio::time::sleep;
 
 use crate::lifecycle::{self, Due, Event};
 use crate::operations::live;
+use crate::run_watch::RunWatch;
 use crate::unwanted::{Unwanted, UnwantedSnapshots, wanted};
 use crate::{Sandbox, SandboxError, Sandboxes};
 
@@ -56,19 +58,27 @@ impl Sandboxes {
     /// behind: it was creating or ending those sandboxes, or started them in advance before 0.5.0.
     async fn take_over(self: &Arc<Self>, term: &Term) -> Result<(), SandboxError> {
         let mut records = stored(&*self.service.store).await?;
-        for half_started in records.extract_if(.., |record| record.is_starting).collect::<Vec<_>>() {
-            self.service.save(SandboxRecords::delete(&half_started.id)).await?;
+        let half_started = records.extract_if(.., |record| record.is_starting);
+        let deletions: DocumentChanges = half_started.flat_map(|record| SandboxRecords::delete(&record.id)).collect();
+        if !deletions.is_empty() {
+            self.service.save(deletions).await?;
+        }
+        // Subscribe before listing the open runs, so that this one query tells every sandbox whether it has ended.
+        let mut watches = BTreeMap::new();
+        for place in records.iter().filter_map(Record::place) {
+            watches.insert(place.claim.run, self.watch_run(place.claim.run)?);
         }
         let mut unnamed = self.open_runs().await?;
-        for place in records.iter().filter_map(Record::place) {
-            unnamed.remove(&place.claim.run);
+        for (run, watch) in &mut watches {
+            watch.was_open = unnamed.remove(run);
         }
         self.load_open_builds().await?;
         for record in &mut records {
             lifecycle::take_over(record, wall_ms());
         }
         for sandbox in self.table.load(term.clone(), records) {
-            self.attend_in_background(&sandbox);
+            let watch = sandbox.record().place().and_then(|place| watches.remove(&place.claim.run));
+            self.attend_in_background(&sandbox, watch);
         }
         for run in unnamed {
             let sandboxes = Arc::clone(self);
@@ -82,18 +92,19 @@ impl Sandboxes {
         for (state, count) in [("running", census.running()), ("paused", census.paused())] {
             metrics::gauge!("longshore_sandboxes", "state" => state).set(count);
         }
-        let alive = self.service.workers().into_iter().filter(|worker| worker.alive);
-        let spares: usize = alive.filter_map(|worker| worker.spares).map(usize::from).sum();
+        let spares: usize = self.read_hosts(|all| {
+            all.iter().filter(|worker| worker.alive).filter_map(|worker| worker.spares).map(usize::from).sum()
+        });
         metrics::gauge!("longshore_sandboxes", "state" => "spare").set(spares as f64);
     }
 
     /// Gives a sandbox a task of its own, so that an idle one costs nothing, and an unreachable one delays no other.
-    pub(crate) fn attend_in_background(self: &Arc<Self>, sandbox: &Arc<Sandbox>) {
-        sandbox.term().spawn(Arc::clone(self).attend(Arc::clone(sandbox)));
+    pub(crate) fn attend_in_background(self: &Arc<Self>, sandbox: &Arc<Sandbox>, watch: Option<RunWatch>) {
+        sandbox.term().spawn(Arc::clone(self).attend(Arc::clone(sandbox), watch));
     }
 
     /// Looks at a sandbox whenever its record, its run or the clock has changed, and at its deadlines.
-    async fn attend(self: Arc<Self>, sandbox: Arc<Sandbox>) {
+    async fn attend(self: Arc<Self>, sandbox: Arc<Sandbox>, mut watch: Option<RunWatch>) {
         let mut clock_jumps = self.table.clock_jumps.subscribe();
         loop {
             let changed = sandbox.changed();
@@ -102,11 +113,9 @@ impl Sandboxes {
                 return self.table.forget(&record.id);
             }
             let _counted = self.table.census.count(&sandbox, self.reserved_bytes(&record.container));
-            let mut saved =
-                self.service.live.as_ref().zip(record.place()).map(|(live, at)| live.feed.subscribe(at.claim.run));
             sleep(TICK).await;
             let Ok(turn) = sandbox.turn.try_lock() else { continue };
-            let caught_up = Box::pin(self.catch_up(&sandbox)).await;
+            let caught_up = Box::pin(self.catch_up(&sandbox, &mut watch)).await;
             drop(turn);
             if let Err(error) = caught_up {
                 tracing::debug!(sandbox = record.id, %error, "periodic maintenance of a sandbox failed");
@@ -116,7 +125,7 @@ impl Sandboxes {
             tokio::select! {
                 biased;
                 () = changed => {}
-                Some(_) = async { Some(saved.as_mut()?.changed().await) } => {}
+                Some(()) = OptionFuture::from(watch.as_mut().map(RunWatch::changed)) => {}
                 _ = clock_jumps.changed() => {}
                 () = sleep(Duration::from_millis(lifecycle::next_deadline(&record).saturating_sub(wall_ms()))) => {}
             }
@@ -125,11 +134,15 @@ impl Sandboxes {
 
     /// Brings a sandbox's record up to date if its run has ended or the clock has jumped. Otherwise handles any
     /// deadline that has passed (see [`lifecycle::due`]).
-    async fn catch_up(&self, sandbox: &Sandbox) -> Result<(), SandboxError> {
+    async fn catch_up(&self, sandbox: &Sandbox, watch: &mut Option<RunWatch>) -> Result<(), SandboxError> {
         let record = sandbox.record();
         let now = wall_ms();
-        if let Some(place) = record.place()
-            && let Some(ending) = self.ending(place.claim.run).await?
+        let run = record.place().map(|place| place.claim.run);
+        if watch.as_ref().map(|watch| watch.run) != run {
+            *watch = run.map(|run| self.watch_run(run)).transpose()?;
+        }
+        if let Some(watch) = watch
+            && let Some(ending) = self.watched_ending(watch).await?
         {
             return self.end_in_turn(sandbox, ending).await;
         }
@@ -167,14 +180,17 @@ impl Sandboxes {
     async fn remove_snapshots(&self) -> Result<(), SandboxError> {
         let id = |it: &Unwanted| UnwantedSnapshots::id(&it.snapshot);
         let mut due = read_pages::<UnwantedSnapshots>(&*self.service.store, "", id).await?;
+        due.retain(|it| wall_ms() >= it.from_ms);
         let engines: BTreeSet<_> =
-            self.service.workers().into_iter().filter(|it| it.alive).map(|it| it.engine).collect();
-        due.retain(|it| wall_ms() >= it.from_ms && engines.contains(&it.engine));
+            self.read_hosts(|all| all.iter().filter(|it| it.alive).map(|it| it.engine.clone()).collect());
+        due.retain(|it| engines.contains(&it.engine));
         if due.is_empty() {
             return Ok(());
         }
-        let listed = self.service.command(|reply| Request::Snapshots { reply }).await?;
-        due.retain(|it| !listed.iter().any(|view| view.needed && view.snapshot == it.snapshot));
+        let names = due.iter().map(|it| it.snapshot.clone()).collect();
+        let listed = self.service.command(|reply| Request::SnapshotsNamed { names, reply }).await?;
+        let needed: BTreeSet<_> = listed.into_iter().filter(|view| view.needed).map(|view| view.snapshot).collect();
+        due.retain(|it| !needed.contains(&it.snapshot));
         let snapshots = due.iter().map(|it| (it.snapshot.clone(), it.engine.clone())).collect();
         self.service.command(|reply| Request::RemoveSnapshots { snapshots, reply }).await?;
         Ok(self.service.save(due.iter().flat_map(|it| wanted(&it.snapshot)).collect()).await?)

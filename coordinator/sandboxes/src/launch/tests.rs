@@ -15,7 +15,7 @@ async fn a_clients_sandbox_waits_briefly_and_reserves_its_share_of_all_container
     let with_sudo = Shape { sudo: true, ..Shape::default() };
     launch.container.equipment.services =
         vec![Service { resources, shape: with_sudo, ..Service::default() }, Service::default()];
-    let pipeline = sandboxes.pipeline_of(&launch).await.unwrap();
+    let pipeline = sandboxes.pipeline_of(&launch, &Policy::default()).unwrap();
     assert_eq!((pipeline.name.as_str(), pipeline.labels[SANDBOX_LABEL].len()), ("sandbox", 60));
     let step = &pipeline.steps[0];
     assert_eq!((step.priority, step.queue_timeout_ms), (0, Some(45_000)));
@@ -35,7 +35,7 @@ async fn an_internal_helper_goes_first_waits_long_and_reserves_nothing() {
     let pool = Some("runners".parse().unwrap());
     *launch.container.equipment =
         Equipment { labels, pool, is_helper: true, grows: true, forbids_sudo: true, ..Equipment::default() };
-    let pipeline = sandboxes.pipeline_of(&launch).await.unwrap();
+    let pipeline = sandboxes.pipeline_of(&launch, &Policy::default()).unwrap();
     assert_eq!((pipeline.name.as_str(), pipeline.labels["job"].as_str()), ("runner", "1"));
     let step = &pipeline.steps[0];
     assert_eq!((step.priority, step.queue_timeout_ms), (1, Some(TIMEOUT_MS_MAX)));

@@ -16,6 +16,19 @@ async fn a_leader_inherits_the_live_sandboxes_of_earlier_requests_until_it_forge
     assert!(sandboxes.table.all().is_empty() && sandboxes.table.term().is_none());
 }
 
+#[tokio::test]
+async fn a_sandbox_is_filed_under_its_worker_for_as_long_as_it_has_a_container_there() {
+    let table = Table::default();
+    let named = |id: &str, state| Record { id: id.to_owned(), ..record(state) };
+    load(&table, vec![named("a", stopped(0)), named("b", ended(0)), named("c", stopped(0))]).await;
+    let worker = "old".parse().unwrap();
+    let on = |worker| -> Vec<String> { table.on_worker(worker).iter().map(|it| it.record().id.clone()).collect() };
+    assert_eq!(on(&worker), ["a", "c"]);
+    assert!(table.on_worker(&"other".parse().unwrap()).is_empty());
+    table.index(Some(&worker), &named("a", ended(0)));
+    assert_eq!(on(&worker), ["c"]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_record_follows_a_jump_of_the_wall_clock() {
     let sandbox = load(&Table::default(), vec![record(stopped(1_000_000))]).await.remove(0);

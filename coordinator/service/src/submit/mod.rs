@@ -11,8 +11,9 @@ use longshore_core::view::RunSummary;
 use longshore_documents::accounts::{SubmitKeys, Usage};
 use longshore_documents::repositories::scope::check_unscoped;
 use longshore_driver::request::{Request, Submit, SubmitReply};
-use longshore_pipeline::{Pipeline, RowData, RowSource, SourceDir, validate};
+use longshore_pipeline::{Pipeline, RowData, RowSource, SourceDir, breaches, validate};
 use longshore_protocol::features::Build;
+use longshore_protocol::policy::Policy;
 use longshore_protocol::{BlobHash, RunId};
 use longshore_storage::store::runs::Submitted;
 use longshore_wire::audit::Action;
@@ -98,15 +99,24 @@ impl Service {
         pipeline: Pipeline,
         pipeline_hash: String,
     ) -> BoxFuture<'_, Result<(bool, RunSummary), ServiceError>> {
-        Box::pin(self.check_and_submit(ticket, pipeline, pipeline_hash))
+        Box::pin(async move {
+            let policy = self.policy().await?;
+            match self.submit_under(&policy, &ticket, pipeline, pipeline_hash.clone()).await? {
+                None => Ok((true, self.stored_summary(ticket.run).await?)),
+                Some(known) => Ok((false, self.summary_if_same(&ticket, known, pipeline_hash).await?)),
+            }
+        })
     }
 
-    async fn check_and_submit(
+    /// Like [`submit`](Self::submit), for a caller that has read the policy and needs no summary. If a run has the
+    /// ticket's id or key already, returns that run and submits nothing.
+    pub async fn submit_under(
         &self,
-        ticket: Ticket,
+        policy: &Policy,
+        ticket: &Ticket,
         mut pipeline: Pipeline,
         pipeline_hash: String,
-    ) -> Result<(bool, RunSummary), ServiceError> {
+    ) -> Result<Option<RunId>, ServiceError> {
         let tenant = &ticket.tenant;
         let run = ticket.run;
         // Validate on the server too, because third-party clients can send a pipeline that was never validated.
@@ -116,29 +126,42 @@ impl Service {
         if self.history.as_ref().is_some_and(|history| history.is_of_another_process(run)) {
             return Err(ServiceError::RunExists(run));
         }
-        let mut blobs = Vec::new();
-        // Skip these checks for a repeated request, so that it succeeds even if the run's blobs have since been
-        // deleted.
-        if self.repeated(&ticket).await?.is_none() {
-            self.admit(tenant, usage)?;
-            self.check_policy(tenant, &pipeline, by_step).await?;
-            blobs = check_blobs(self, tenant, &pipeline).await?;
-            self.add_durations(tenant, &mut pipeline).await?;
-        }
+        let blobs = match self.prepare(policy, tenant, &mut pipeline, usage).await {
+            Ok(blobs) => blobs,
+            // A repeated request succeeds even if the run's blobs have since been deleted, or the policy has changed.
+            Err(refusal) => return self.repeated(ticket).await?.ok_or(refusal).map(Some),
+        };
         let entry = Audited { action: Action::Submit, run: Some(run), subject: pipeline.name.clone() };
         let key = ticket.key.clone();
-        let hash = pipeline_hash.clone();
-        let submit =
-            Box::new(Submit { run, key, tenant: tenant.clone(), pipeline, pipeline_hash: hash, usage, limits });
-        let (is_new, taken) = match self.audited(&ticket.by, entry, |reply| Request::Submit { submit, reply }).await? {
-            SubmitReply::New => (true, run),
-            SubmitReply::Known(known) => (false, known),
-            SubmitReply::OverLimit(exceeded) => {
-                return Err(ServiceError::OverLimit(format!("with this run tenant {tenant} would have {exceeded}")));
+        let submit = Box::new(Submit { run, key, tenant: tenant.clone(), pipeline, pipeline_hash, usage, limits });
+        match self.audited(&ticket.by, entry, |reply| Request::Submit { submit, reply }).await? {
+            SubmitReply::New => {
+                self.uploads.release(tenant, &blobs);
+                Ok(None)
             }
-        };
-        self.uploads.release(tenant, &blobs);
-        Ok((is_new, self.summary_if_same(&ticket, taken, pipeline_hash).await?))
+            SubmitReply::Known(known) => Ok(Some(known)),
+            SubmitReply::OverLimit(exceeded) => {
+                Err(ServiceError::OverLimit(format!("with this run tenant {tenant} would have {exceeded}")))
+            }
+        }
+    }
+
+    /// Checks that a tenant may submit a pipeline, and completes it. Returns the blobs that it uses.
+    async fn prepare(
+        &self,
+        policy: &Policy,
+        tenant: &str,
+        pipeline: &mut Pipeline,
+        usage: Usage,
+    ) -> Result<Vec<BlobHash>, ServiceError> {
+        self.admit(tenant, usage)?;
+        let found = breaches(policy, tenant, pipeline);
+        if !found.is_empty() {
+            return Err(ServiceError::Breaches(by_step(&found), found));
+        }
+        let blobs = check_blobs(self, tenant, pipeline).await?;
+        self.add_durations(tenant, pipeline).await?;
+        Ok(blobs)
     }
 
     /// Rejects a run that would exceed its tenant's limits even if the tenant had no other runs. Waiting would not
@@ -171,7 +194,11 @@ impl Service {
                 ServiceError::KeyReused(taken)
             });
         }
-        Ok(self.store.summary(taken).await?.ok_or(ServiceError::NotFound("run"))?.0)
+        self.stored_summary(taken).await
+    }
+
+    async fn stored_summary(&self, run: RunId) -> Result<RunSummary, ServiceError> {
+        Ok(self.store.summary(run).await?.ok_or(ServiceError::NotFound("run"))?.0)
     }
 }
 
