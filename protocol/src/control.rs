@@ -86,6 +86,15 @@ pub enum Control {
     /// There is a gap in the sequence numbers of the worker's events. The worker answers with
     /// [`Records`](crate::event::Event::Records) (P9).
     Sync,
+    /// The leader holds this version of the worker's [inventory](crate::inventory) (P7). Later heartbeats carry only
+    /// the changes since.
+    Listed {
+        /// The version that a heartbeat has described.
+        version: u64,
+    },
+    /// The leader lacks the lists to which a heartbeat's changes refer (P7). The worker sends a heartbeat at once, and
+    /// sends whole lists until it gets [`Listed`](Self::Listed).
+    List,
     /// Output is missing (P14). The worker sends it again from these offsets on.
     Resend {
         /// The attempt whose output is missing.
@@ -102,6 +111,14 @@ pub enum Control {
         claim: AttemptId,
         /// How many bytes of each stream the coordinator has, without a gap.
         stored: Offsets,
+    },
+    /// Somebody has begun to follow the attempt's log, or nobody follows it any more (P15). The coordinator sends this
+    /// message only if the worker's [output](crate::output::OutputMessage::followed) says that it gathers output.
+    Follow {
+        /// The attempt whose log it is.
+        claim: AttemptId,
+        /// Whether the worker sends the attempt's output at once, instead of gathering it.
+        followed: bool,
     },
     /// No step needs the attempt's files any more. The worker removes the container and the temporary snapshot that it
     /// kept for the step's children. If a child step has already taken over the container, the container is not removed

@@ -313,6 +313,12 @@ impl AttemptId {
     pub fn shard(&self) -> Shard {
         Shard::of(self.run)
     }
+
+    /// The range that has all attempts of a run, because attempts sort by their run first.
+    pub fn all_of(run: RunId) -> std::ops::RangeInclusive<Self> {
+        let first = Self { run, execution: ExecutionId(Uuid::nil()), attempt: Attempt(0) };
+        first..=Self { run, execution: ExecutionId(Uuid::max()), attempt: Attempt(u32::MAX) }
+    }
 }
 
 /// A fencing token, which names one attempt and the worker that owns it (P12). Only messages that carry the current

@@ -57,6 +57,10 @@ pub struct Job {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(skip)]
     pub control: Option<Box<StartControl>>,
+    /// How long the worker may hold back output that nobody follows, to send it together with other output (P15). With
+    /// 0, all output is sent at once. Workers before 0.5.0 ignore this.
+    #[serde(default, skip_serializing_if = "crate::serialize::is_default")]
+    pub gather_ms: u64,
     /// When the coordinator dispatched the job, ms since the Unix epoch, for the latency from queue to start.
     pub dispatched_at_ms: u64,
 }

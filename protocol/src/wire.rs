@@ -87,6 +87,11 @@ pub fn share(body: &mut Vec<u8>, message: &[u8]) -> bool {
     fits
 }
 
+/// How many messages a body has.
+pub fn count(body: &[u8]) -> usize {
+    memchr::memchr_iter(SEPARATOR, body).count() + 1
+}
+
 /// Decodes the messages of one body, in order. Each message is one line, and most bodies contain only one message.
 /// Fails if any message cannot be read, because only the whole body can be acked.
 pub fn decode_all<M: DeserializeOwned>(body: &[u8]) -> Result<Vec<M>, Unreadable> {

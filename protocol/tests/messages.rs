@@ -51,7 +51,7 @@ variants! {
     heartbeat: HeartbeatMessage { Heartbeat, Tick }
     stream: Stream { Stdout, Stderr }
     ending: Ending { Newline, Split, Eof }
-    control: Control { Abandon, Go, Heard, Secrets, Cancel, Settled, Sync, Resend, Stored, Release, RemoveSnapshot, Push, Fetch, Resolve, Evict, Drain, Debug, Refused }
+    control: Control { Abandon, Go, Heard, Secrets, Cancel, Settled, Sync, Listed, List, Resend, Stored, Follow, Release, RemoveSnapshot, Push, Fetch, Resolve, Evict, Drain, Debug, Refused }
 }
 
 /// The type and the JSON of every example.

@@ -17,7 +17,8 @@ pub use segment::{SEGMENT_BYTES_MAX, Segment, count_lines};
 
 /// Some output of one attempt, in the order in which the worker read it. The worker sends it to the output queue of the
 /// run's shard. The coordinator stores the bytes that continue the log, and ignores bytes that it already has. If bytes
-/// are missing, it responds with [`Control::Resend`](crate::control::Control::Resend).
+/// are missing, it responds with [`Control::Resend`](crate::control::Control::Resend). The gathered output of a
+/// worker's attempts shares one body (P1).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OutputMessage {
     /// The sender.
@@ -35,7 +36,19 @@ pub struct OutputMessage {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(with = "Vec<segment::SegmentForm>")]
     pub partial: Vec<Segment>,
+    /// Whether the worker believes that somebody follows the log. The coordinator corrects it with
+    /// [`Control::Follow`](crate::control::Control::Follow). `None` if the worker sends this attempt's output at once
+    /// in any case.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub followed: Option<bool>,
 }
+
+/// How long a worker gathers output that nobody follows (P15). A longer time would save more messages and database
+/// rows, but a host that fails takes this much of its steps' output with it.
+pub const GATHER_MS: u64 = 2_000;
+
+/// A worker stops gathering an attempt's output once it has this much, which is worth a message of its own.
+pub const GATHER_BYTES_MAX: u64 = 16 * 1024;
 
 /// The maximum amount of output in one message. RabbitMQ's throughput already peaks with 64 KiB messages, at 200–370
 /// MB/s on the reference machine. The limit is higher because each message also wakes its sender and its reader, and at

@@ -390,6 +390,7 @@ pub(crate) mod tests {
             needs: longshore_protocol::capabilities::Capabilities::NONE,
             images: longshore_protocol::pull::ImageRules::default(),
             control: None,
+            gather_ms: 0,
             dispatched_at_ms: 1,
         };
         Entry::Claimed { job: Box::new(job) }

@@ -1,6 +1,6 @@
 //! Sends an attempt's output to the coordinator. Only output that is on the disk is sent (P16), starting at the offset
 //! that the coordinator needs (P14). The sender stays at most one window ahead of what the coordinator has stored
-//! (P15).
+//! (P15). Slow output that nobody follows is [gathered](crate::state::gathering) first.
 //!
 //! Each attempt has one sender task, from its claim until it is forgotten. A waiting task holds no output in memory.
 
@@ -12,9 +12,12 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use longshore_engine::Engine;
 use longshore_protocol::broker::Outgoing;
-use longshore_protocol::output::{MESSAGE_BYTES_MAX, Offsets, OutputMessage, Segment, WINDOW_BYTES_MIN, window_bytes};
+use longshore_protocol::output::{
+    GATHER_BYTES_MAX, MESSAGE_BYTES_MAX, Offsets, OutputMessage, Segment, WINDOW_BYTES_MIN, window_bytes,
+};
 use longshore_protocol::process::{blocking, watch};
 use longshore_protocol::wire;
+use tokio::time::Instant;
 
 use crate::disk::spool::{self, Position};
 use crate::metrics::SPOOL_BYTES;
@@ -56,7 +59,7 @@ pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>, attempt: AttemptHan
 }
 
 struct Sender<'a, E> {
-    context: &'a Context<E>,
+    context: &'a Arc<Context<E>>,
     attempt: &'a AttemptHandle,
     progress: watch::Receiver<SpoolProgress>,
     partials: watch::Receiver<Vec<Segment>>,
@@ -76,6 +79,11 @@ struct Sender<'a, E> {
     /// The batch that is being published while the next is read and encoded. Two batches are never in flight together,
     /// because they could arrive out of order.
     in_flight: Option<BoxFuture<'a, bool>>,
+    /// Whether the coordinator is waiting for the next output. It learns from an attempt's first output that this worker
+    /// gathers output, and it waits for output that it has requested again.
+    is_awaited: bool,
+    /// When the output that is being gathered is due.
+    gathered_until: Option<Instant>,
 }
 
 /// The state on which one iteration of the loop bases its decisions. It is read once, so that any later change
@@ -92,7 +100,7 @@ struct Status {
 }
 
 impl<'a, E: Engine> Sender<'a, E> {
-    fn new(context: &'a Context<E>, attempt: &'a AttemptHandle) -> Self {
+    fn new(context: &'a Arc<Context<E>>, attempt: &'a AttemptHandle) -> Self {
         Self {
             context,
             attempt,
@@ -106,6 +114,8 @@ impl<'a, E: Engine> Sender<'a, E> {
             answer: (Offsets::default(), 0),
             ask_after: ASK_AFTER,
             in_flight: None,
+            is_awaited: true,
+            gathered_until: None,
         }
     }
 
@@ -117,7 +127,14 @@ impl<'a, E: Engine> Sender<'a, E> {
             }
             let window_shut = self.next.offsets.total() >= status.window_end;
             let all_sent = self.next.byte >= status.progress.written;
-            let goes_on = if all_sent && !window_shut && self.partials_due && self.in_flight.is_none() {
+            let has_news = !window_shut && (!all_sent || self.partials_due);
+            self.gathered_until = self
+                .gathering_time(status)
+                .filter(|_| has_news)
+                .map(|time| self.gathered_until.unwrap_or_else(|| self.context.gathered_output.next_turn(time)));
+            let goes_on = if let Some(until) = self.gathered_until.filter(|until| Instant::now() < *until) {
+                self.gather(status, until).await
+            } else if all_sent && has_news && self.in_flight.is_none() {
                 self.send_partials().await
             } else if all_sent || window_shut {
                 self.wait(status, window_shut).await?
@@ -142,12 +159,46 @@ impl<'a, E: Engine> Sender<'a, E> {
         // Continue from the position that the coordinator has stored. Stored output is not sent again, and freed output
         // cannot be read.
         if progress.resends != self.resends || self.next.byte < stored.byte {
+            self.is_awaited |= progress.resends != self.resends;
             self.resends = progress.resends;
             self.next = stored;
             self.partials_due = true;
         }
         let window_end = progress.stored.total() + window_bytes(self.context.attempts.count());
         Status { progress, scarce: self.attempt.share.is_scarce(), stored, window_end }
+    }
+
+    /// P15: how long the unsent output may wait for other output. `None` if it must be sent at once.
+    fn gathering_time(&self, status: Status) -> Option<Duration> {
+        let is_urgent = self.is_awaited
+            || status.scarce
+            || status.progress.written >= self.next.byte + GATHER_BYTES_MAX
+            || self.context.shutdown.flushing.is_cancelled();
+        status.progress.gathering.filter(|gathering| !gathering.followed && !is_urgent).map(|gathering| gathering.time)
+    }
+
+    /// Waits until the gathered output is due, or until something happens that can make it urgent.
+    async fn gather(&mut self, status: Status, until: Instant) -> bool {
+        if let Some(batch) = self.in_flight.take() {
+            return batch.await;
+        }
+        let Self { context, attempt, progress, partials, partials_due, .. } = self;
+        tokio::select! {
+            biased;
+            changed = progress.changed() => changed.is_ok(),
+            () = other_news(attempt, partials, partials_due, status.scarce) => true,
+            () = context.shutdown.flushing.cancelled() => true,
+            () = tokio::time::sleep_until(until) => true,
+        }
+    }
+
+    /// Publishes messages until they are confirmed. Gathered output travels with that of the worker's other attempts.
+    fn publish(&mut self, messages: Vec<Outgoing>) -> BoxFuture<'a, bool> {
+        self.is_awaited = false;
+        match self.gathered_until.take() {
+            Some(_) => self.context.publish_gathered(messages).boxed(),
+            None => self.context.publish_until_confirmed(messages, "output").boxed(),
+        }
     }
 
     /// P15: frees the disk space of stored output, if it is enough to be worth an fsync.
@@ -170,7 +221,7 @@ impl<'a, E: Engine> Sender<'a, E> {
             return true;
         }
         let message = message(self.context, self.attempt, Vec::new(), partials);
-        self.context.publish_until_confirmed(vec![message], "output").await
+        self.publish(vec![message]).await
     }
 
     /// Reads the next batch of output while the previous batch is still being sent, and then publishes the new batch.
@@ -191,7 +242,7 @@ impl<'a, E: Engine> Sender<'a, E> {
             self.index.push(self.next);
         }
         if !messages.is_empty() {
-            self.in_flight = Some(self.context.publish_until_confirmed(messages, "output").boxed());
+            self.in_flight = Some(self.publish(messages));
         }
         Ok(true)
     }
@@ -400,6 +451,7 @@ fn message<E: Engine>(
 ) -> Outgoing {
     let worker = context.id.clone();
     let claim = attempt.claim.clone();
-    let message = OutputMessage { worker, incarnation: context.incarnation, claim, runs, partial };
+    let followed = attempt.progress.borrow().gathering.map(|gathering| gathering.followed);
+    let message = OutputMessage { worker, incarnation: context.incarnation, claim, runs, partial, followed };
     Outgoing::new(context.topology.output(attempt.claim.shard()).address(), wire::encode(&message))
 }

@@ -144,6 +144,7 @@ impl<E: Engine> Controller<'_, E> {
     /// and the caller deletes their records.
     async fn obey(&self, control: Control, settled: &mut Vec<AttemptKey>) -> Result<(), WorkerError> {
         let attempts = &self.context.attempts;
+        self.context.inventory.send_if_modified(|inventory| inventory.hear(&control));
         match control {
             Control::Abandon { claim } => self.abandon(&claim).await,
             Control::Go { claim } => {
@@ -180,9 +181,11 @@ impl<E: Engine> Controller<'_, E> {
                     settled.push(key);
                 }
             }
+            Control::Listed { .. } | Control::List => {}
             Control::Sync => self.context.reporter.send_records().await,
             Control::Resend { claim, stored } => attempts.resend(AttemptKey::of(&claim), stored),
             Control::Stored { claim, stored } => attempts.stored(AttemptKey::of(&claim), stored),
+            Control::Follow { claim, followed } => attempts.follow(AttemptKey::of(&claim), followed),
             Control::Release { claim } => self.remove_later(Removal::FilesOf(claim)),
             Control::RemoveSnapshot { snapshot } => {
                 self.orders.release(&snapshot).await;

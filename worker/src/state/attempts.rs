@@ -17,6 +17,7 @@ use longshore_protocol::process::{blocking, watch};
 use parking_lot::{Mutex, MutexGuard};
 use tokio_util::sync::CancellationToken;
 
+use super::gathering::Gathering;
 use super::handle::{AttemptHandle, SpoolProgress};
 use super::lease::Lease;
 use super::secrets::{SecretValues, Secrets};
@@ -112,7 +113,8 @@ impl Attempts {
         let claimed = match written {
             Ok(()) => {
                 let record = AttemptRecord { claim, phase: Phase::Preparing };
-                Ok(Some(self.insert(record, parent_of(&job.base), Secrets::of(job), SpoolProgress::default())))
+                let progress = SpoolProgress { gathering: Gathering::of(job), ..SpoolProgress::default() };
+                Ok(Some(self.insert(record, parent_of(&job.base), Secrets::of(job), progress)))
             }
             Err(error) => {
                 // Append an entry that deletes the attempt's record, because the record might have reached the disk
@@ -128,6 +130,7 @@ impl Attempts {
     /// P10: adopts an attempt that the worker's previous process had not finished.
     pub(crate) fn adopt(&self, attempt: &Unfinished, progress: SpoolProgress) -> AttemptHandle {
         let waits_for = parent_of(&attempt.job.base).filter(|_| attempt.taken.is_none() && !attempt.running);
+        let progress = SpoolProgress { gathering: Gathering::of(&attempt.job), ..progress };
         self.insert(attempt.record(), waits_for, Secrets::of(&attempt.job), progress)
     }
 
@@ -250,6 +253,7 @@ impl Attempts {
     /// might still be running.
     pub(crate) async fn ended(&self, claim: &AttemptId, ended: CommandResult) -> io::Result<()> {
         self.set_phase(AttemptKey::of(claim), Phase::Snapshotting);
+        self.stop_gathering(AttemptKey::of(claim));
         self.log.append(Entry::CommandEnded { claim: claim.clone(), ended: Box::new(ended) }, Durable::Process).await
     }
 
@@ -268,6 +272,7 @@ impl Attempts {
         finished: &Finished,
         parked: Option<&ParkedContainer>,
     ) -> Option<Recorded> {
+        self.stop_gathering(key);
         let mut recorded = Recorded::OnDisk;
         let boxed = Box::new(finished.clone());
         let entry = Entry::Finished { finished: boxed.clone(), parked: parked.cloned().map(Box::new) };
@@ -287,6 +292,13 @@ impl Attempts {
         row.waits_for = None;
         row.secrets.send_replace(Secrets::Unneeded);
         Some(recorded)
+    }
+
+    /// P15: the attempt's command has ended, so the rest of its output is sent at once.
+    fn stop_gathering(&self, key: AttemptKey) {
+        if let Some(row) = self.lock().attempts.get(&key) {
+            row.progress.send_if_modified(|progress| progress.gathering.take().is_some());
+        }
     }
 
     /// Appends an entry that is useful after a restart, but not essential.
@@ -340,6 +352,15 @@ impl Attempts {
             row.progress.send_modify(|progress| {
                 let Offsets { stdout, stderr } = progress.stored;
                 progress.stored = Offsets { stdout: stdout.max(stored.stdout), stderr: stderr.max(stored.stderr) };
+            });
+        }
+    }
+
+    /// P15: records whether somebody follows the attempt's log.
+    pub(crate) fn follow(&self, key: AttemptKey, followed: bool) {
+        if let Some(row) = self.lock().attempts.get(&key) {
+            row.progress.send_modify(|progress| {
+                progress.gathering = progress.gathering.map(|gathering| Gathering { followed, ..gathering });
             });
         }
     }

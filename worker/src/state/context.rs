@@ -8,6 +8,7 @@ use longshore_engine::{Engine, EngineError, EngineInfo, ExecMode};
 use longshore_protocol::broker::Broker;
 use longshore_protocol::capabilities::{Capabilities, Capability};
 use longshore_protocol::event::AttemptId;
+use longshore_protocol::inventory::InventoryReporter;
 use longshore_protocol::process::{Tasks, watch};
 use longshore_protocol::topology::Topology;
 use longshore_protocol::{EngineId, Fence, Incarnation, WorkerId};
@@ -20,6 +21,7 @@ use super::admission::Admission;
 use super::attempts::Attempts;
 use super::cleanup::Cleanups;
 use super::containers::ContainersInUse;
+use super::gathering::GatheredOutput;
 use super::host_caches::HostCacheUses;
 use super::host_disk::HostDisk;
 use super::once_per_run::OncePerRun;
@@ -68,6 +70,7 @@ pub(crate) struct Context<E> {
     pub(crate) cleanups: Cleanups,
     pub(crate) call_limits: CallLimits,
     pub(crate) output_rate: RateLimit,
+    pub(crate) gathered_output: GatheredOutput,
     costs: Mutex<Costs>,
     is_direct: AtomicBool,
     /// Whether the Engine answers.
@@ -77,6 +80,8 @@ pub(crate) struct Context<E> {
     /// P30: whether an operator has drained the worker.
     pub(crate) draining: watch::Sender<bool>,
     pub(crate) snapshots: Snapshots,
+    /// P7: what the leader knows of the snapshots and images. Subscribers are woken only when it lacks the lists.
+    pub(crate) inventory: watch::Sender<InventoryReporter>,
     pub(crate) staging: Staging,
     pub(crate) host_disk: Arc<HostDisk>,
     pub(crate) host_caches: HostCacheUses,
@@ -149,12 +154,14 @@ impl<E: Engine> Context<E> {
             cleanups: Cleanups::new(config.slots),
             call_limits: CallLimits::new(engine_info.cpus),
             output_rate: RateLimit::default(),
+            gathered_output: GatheredOutput::new(),
             costs: Mutex::default(),
             reachable: watch::Sender::new(true),
             is_direct: AtomicBool::new(false),
             last_outage: Mutex::default(),
             draining: watch::Sender::new(disk.is_draining()?),
             snapshots: Snapshots::default(),
+            inventory: watch::Sender::default(),
             staging: Staging::default(),
             host_disk: Arc::default(),
             host_caches: HostCacheUses::default(),

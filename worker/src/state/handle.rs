@@ -8,6 +8,7 @@ use longshore_protocol::output::{Offsets, Segment};
 use longshore_protocol::process::watch;
 use tokio_util::sync::CancellationToken;
 
+use super::gathering::Gathering;
 use super::lease::Lease;
 use super::secrets::Secrets;
 use super::stop::Stop;
@@ -52,6 +53,8 @@ pub(crate) struct SpoolProgress {
     pub(crate) can_wait: bool,
     /// The command is waiting for space now.
     pub(crate) waiting: bool,
+    /// P15: `None` if all output is sent at once, because the job says so or the command has ended.
+    pub(crate) gathering: Option<Gathering>,
 }
 
 impl SpoolProgress {

@@ -7,6 +7,7 @@ pub mod cleanup;
 pub mod containers;
 pub mod context;
 pub(crate) mod fork;
+pub mod gathering;
 pub mod handle;
 pub mod host_caches;
 pub mod host_disk;

@@ -178,6 +178,7 @@ impl Fleet {
             needs: longshore_protocol::capabilities::Capabilities::NONE,
             images: longshore_protocol::pull::ImageRules::default(),
             control: None,
+            gather_ms: 0,
             dispatched_at_ms: 0,
         }
     }
@@ -364,6 +365,14 @@ impl Fleet {
 
     pub(crate) async fn output(&mut self) -> OutputMessage {
         next(&mut self.output, "output").await
+    }
+
+    /// The output messages that share the next body.
+    pub(crate) async fn output_body(&mut self) -> Vec<OutputMessage> {
+        let delivery = next_delivery(&mut self.output, "output").await;
+        let messages = wire::decode_all(&delivery.body).unwrap();
+        delivery.ack().await.unwrap();
+        messages
     }
 
     /// Reads an attempt's log between two offsets, and joins it by offset.

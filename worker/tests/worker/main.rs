@@ -15,6 +15,7 @@ mod caches;
 mod claims;
 mod control;
 mod exclusive;
+mod gathering;
 mod handover;
 mod host_disk;
 mod http;

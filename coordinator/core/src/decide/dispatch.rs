@@ -7,6 +7,7 @@ use longshore_protocol::capabilities::{Capabilities, Capability};
 use longshore_protocol::features::{Input, OutputFiles, ROW_VARIABLE, Row, Split};
 use longshore_protocol::fit::MadeWith;
 use longshore_protocol::job::{Base, Handover, Job, StepSpec};
+use longshore_protocol::output::GATHER_MS;
 use longshore_protocol::{RunId, Shard, WorkerId};
 
 use super::control::control_of;
@@ -74,6 +75,7 @@ impl Core {
             needs: needs.without(Capabilities::of_second_queue()),
             images: run.image_rules(index),
             control: control_of(run, index).map(Box::new),
+            gather_ms: GATHER_MS,
             dispatched_at_ms: now,
         });
         let cache = self.who_has_cache(run, index);
@@ -117,16 +119,15 @@ impl Core {
             (None, None) => cached.clone(),
         };
         let pool = &planned.spec.pool;
-        let serving = self.state.workers.iter().filter(|(_, worker)| worker.alive && worker.hello.pool == *pool);
-        let asked: Vec<&WorkerId> = serving.map(|(id, _)| id).collect();
-        let has: BTreeSet<&WorkerId> = self.fleet.who_has(&name).collect();
+        let slots = self.slots.of_pool(pool);
+        let serves = |worker: &&WorkerId| self.slots.of_worker(worker).is_some_and(|slots| slots.pool == *pool);
+        let has: BTreeSet<&WorkerId> = self.fleet.who_has(&name).filter(serves).take(NAMED).collect();
         let count = |workers: usize| u32::try_from(workers).unwrap_or(u32::MAX);
-        let named = |ids: &mut dyn Iterator<Item = &&WorkerId>| ids.take(NAMED).map(|id| (*id).clone()).collect();
         Some(CacheLook {
-            asked: count(asked.len()),
-            named: named(&mut asked.iter()),
-            silent: count(asked.iter().filter(|id| self.fleet.slots_free(id).is_none()).count()),
-            has: named(&mut asked.iter().filter(|id| has.contains(**id))),
+            asked: count(slots.workers),
+            named: self.slots.members(pool).iter().take(NAMED).cloned().collect(),
+            silent: count(slots.unlisted),
+            has: has.into_iter().cloned().collect(),
         })
     }
 }

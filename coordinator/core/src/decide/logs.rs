@@ -8,7 +8,7 @@ use longshore_protocol::output::Offsets;
 use super::{Core, Decision};
 use crate::fleet::StoredNotice;
 use crate::journal::{End, Entry, LogGap, Millis};
-use crate::state::AttemptKey;
+use crate::state::{AttemptKey, is_of_row};
 
 impl Core {
     /// Called when an attempt's output has been stored up to `offsets`.
@@ -17,6 +17,11 @@ impl Core {
         let grown = self.fleet.logs.stored(key, offsets, self.fleet.tick);
         self.close_complete_log(key, now, out);
         self.tell_stored(key, if grown { StoredNotice::Grown } else { StoredNotice::Repeat }, out);
+    }
+
+    /// Whether the attempt belongs to a data row, whose log is not part of the run's log.
+    pub fn is_of_data_row(&self, claim: &AttemptId) -> bool {
+        self.state.runs.get(&claim.run).and_then(|run| run.find(&claim.execution)).is_some_and(is_of_row)
     }
 
     /// Called when output has arrived but some output before it is missing.
