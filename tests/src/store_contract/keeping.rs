@@ -3,11 +3,10 @@
 use longshore_core::journal::{CacheKey, CacheRecord, Origin, SharedResult};
 use longshore_core::view::StepPhase;
 use longshore_protocol::event::{AttemptId, AttemptResult};
-use longshore_protocol::output::Offsets;
 use longshore_protocol::secret::Sealed;
 use longshore_protocol::transfer::Location;
 use longshore_protocol::{Attempt, ExecutionId, Outcome, RunId};
-use longshore_storage::store::batch::{Batch, ChunkRow, SecretRow};
+use longshore_storage::store::batch::{Batch, SecretRow};
 use longshore_storage::store::documents::{Document, DocumentRange, Kind};
 
 use super::TestDatabase;
@@ -22,7 +21,8 @@ fn key(number: u64) -> CacheKey {
     serde_json::from_value(number.to_string().into()).unwrap()
 }
 
-fn record(number: u64, run: RunId) -> CacheRecord {
+/// A cache record with the key `number`, whose log is in this run.
+pub fn record(number: u64, run: RunId) -> CacheRecord {
     let shared = SharedResult {
         result: AttemptResult::bare(Outcome::Passed),
         engine: "e".into(),
@@ -40,7 +40,8 @@ fn record(number: u64, run: RunId) -> CacheRecord {
     }
 }
 
-fn records(records: impl IntoIterator<Item = CacheRecord>) -> Batch {
+/// A batch with nothing but these cache records.
+pub fn records(records: impl IntoIterator<Item = CacheRecord>) -> Batch {
     Batch { cache: records.into_iter().map(|record| (record.key.clone(), record)).collect(), ..Batch::default() }
 }
 
@@ -54,8 +55,6 @@ pub async fn p25_a_key_leads_to_its_newest_record(database: &impl TestDatabase) 
         [CacheRecord { pushed: Some(Location::Registry { reference: "r".to_owned() }), ..record(7, RunId::new()) }];
     store.save(epoch, &records(newer.clone())).await.unwrap();
     assert_eq!(store.cache_records(&[key(7), key(600)]).await.unwrap(), newer);
-    assert_eq!(store.pushed_records(None, 9).await.unwrap(), newer);
-    assert_eq!(store.pushed_records(Some(&key(7)), 9).await.unwrap(), []);
     assert_eq!(store.cache_records(&(0..700).map(key).collect::<Vec<_>>()).await.unwrap().len(), 600);
 }
 
@@ -86,7 +85,7 @@ pub async fn p27_a_deleted_run_leaves_nothing_and_others_stay_whole(database: &i
             logs: vec![new_log(&log)],
             log_rows: vec![log_row(number + 2, &log, 1, 0, "line\n")],
             log_ends: vec![log_end(&log, 5_000, 1, false)],
-            chunks: vec![ChunkRow { claim: log, first_line: 1, lines: 1, before: Offsets::default(), bytes: 5_000 }],
+            chunks: vec![super::rows::chunk(&[log_row(number + 2, &log, 1, 0, "line\n")], 5_000)],
             documents: [((Kind::ImagePin, pin_of(run)), Some(Document::of(&number, None)))].into(),
             ..records([record(number, run)])
         };
@@ -95,7 +94,7 @@ pub async fn p27_a_deleted_run_leaves_nothing_and_others_stay_whole(database: &i
     // More rows than one transaction deletes.
     let log_rows = (100..10_200).map(|line| log_row(line, &claim(gone), line, line, "\n")).collect();
     store.save(epoch, &Batch { log_rows, ..Batch::default() }).await.unwrap();
-    while store.is_known(gone).await.unwrap() {
+    while store.summary(gone).await.unwrap().is_some() {
         store.save(epoch, &Batch { deleted: vec![gone], ..Batch::default() }).await.unwrap();
     }
 
@@ -106,13 +105,13 @@ pub async fn p27_a_deleted_run_leaves_nothing_and_others_stay_whole(database: &i
             !store.entries_of(run).await.unwrap().is_empty(),
             store.first_entry(run).await.unwrap().is_some(),
             store.is_log_open(&log).await.unwrap(),
-            !store.chunks(log.execution, log.attempt).await.unwrap().is_empty(),
+            store.row_of_line(log.execution, log.attempt, 1).await.unwrap().is_some(),
             store.document(Kind::ImagePin, &pin_of(run)).await.unwrap().is_some(),
         ];
         assert_eq!(found, [exists; 6]);
     }
-    assert_eq!(store.run_bytes(gone).await.unwrap(), 0);
-    assert!(store.run_bytes(stays).await.unwrap() > 5_000);
+    let sizes = store.sizes_of_runs(&[gone, stays]).await.unwrap();
+    assert!(sizes[&gone] == 0 && sizes[&stays] > 5_000, "{sizes:?}");
     assert_eq!(store.cache_records(&[key(10), key(20)]).await.unwrap(), [record(20, stays)]);
 }
 
@@ -147,7 +146,9 @@ pub async fn documents_are_read_by_range_until_they_are_removed_or_expire(databa
     store.save(epoch, &Batch { documents: documents.into(), ..Batch::default() }).await.unwrap();
     let range = DocumentRange { kind: Kind::Delivery, prefix: "a/", after: "", limit: 9 };
     assert_eq!(store.documents(DocumentRange { after: "1", limit: 2, ..range }).await.unwrap(), ["a/2", "a/3"]);
-    assert_eq!(store.document_for_writer(Kind::Delivery, "b/1").await.unwrap().as_deref(), Some("b/1"));
+    let ids = ["b/1", "missing", "\0"].map(String::from);
+    let found = store.documents_for_writer(Kind::Delivery, &ids).await.unwrap();
+    assert_eq!(found, [(ids[0].clone(), "b/1".to_owned())].into());
     for (kind, id) in [(Kind::Token, "b/1"), (Kind::Delivery, "\0")] {
         assert_eq!(store.document(kind, id).await.unwrap(), None);
     }

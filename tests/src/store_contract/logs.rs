@@ -8,7 +8,7 @@ use longshore_storage::store::log_rows::{RowPlace, Selection, StoredContent};
 use longshore_wire::logs::packed::unpack;
 
 use super::TestDatabase;
-use super::rows::{claim, lines, log_end, log_row, new_log, run_row};
+use super::rows::{chunk, claim, lines, log_end, log_row, new_log, run_row};
 
 /// P14: logs can be selected by run, by step or by attempt.
 pub async fn p14_log_rows_of_a_run_are_returned_in_storage_order(database: &impl TestDatabase) {
@@ -46,15 +46,6 @@ pub async fn p14_log_rows_of_a_run_are_returned_in_storage_order(database: &impl
     assert!(matches!(&rows[0].content, StoredContent::Open(packed) if unpack(packed).unwrap() == [lines(0, "a\n")]));
     assert!(matches!(rows[1].content, StoredContent::Gap(found) if found == gap));
     assert_eq!((rows[1].step.as_str(), rows[1].first_line, rows[1].lines), ("s0", 2, 0));
-    let mixed = async |execution, attempt, after, before| {
-        let of = Selection { run, execution, attempt };
-        store.is_mixed(&of, one.execution, one.attempt, after, before).await.unwrap()
-    };
-    assert!(mixed(None, None, 2, 4).await, "another step's row is between them");
-    assert!(!mixed(None, None, 3, 5).await, "the rows at both ends do not count");
-    assert!(!mixed(Some(one.execution), None, 2, 4).await);
-    assert!(mixed(Some(one.execution), None, 4, 6).await, "a later attempt's row is between them");
-    assert!(!mixed(Some(one.execution), Some(one.attempt), 4, 6).await);
     let before: Vec<u64> =
         store.rows_before(&of_one, 4, 10).await.unwrap().into_iter().map(|place| place.change).collect();
     assert_eq!(before, [2]);
@@ -83,25 +74,26 @@ pub async fn p14_a_sealed_chunk_replaces_its_rows(database: &impl TestDatabase) 
         ..Batch::default()
     };
     store.save(epoch, &batch).await.unwrap();
-    let chunk = |first_line, lines, stdout| ChunkRow {
-        claim: one.clone(),
-        first_line,
-        lines,
-        before: Offsets { stdout, stderr: 0 },
-        bytes: 9,
-    };
+    let small = ChunkRow { data: Some(vec![0, 255]), ..chunk(&batch.log_rows[1..3], 2) };
+    let chunks = vec![chunk(&batch.log_rows[..1], 9), small];
+    let places: Vec<_> = chunks.iter().map(ChunkRow::place).collect();
     for _ in 0..2 {
-        store.save(epoch, &Batch { chunks: vec![chunk(1, 1, 0), chunk(2, 3, 2)], ..Batch::default() }).await.unwrap();
+        store.save(epoch, &Batch { chunks: chunks.clone(), ..Batch::default() }).await.unwrap();
     }
-    assert_eq!(store.chunks(one.execution, one.attempt).await.unwrap(), [(1, 1), (2, 3)]);
     let of = Selection { run, execution: None, attempt: None };
     let rows = store.log_rows(&of, 0, 10).await.unwrap();
     let sealed_in = |content: &StoredContent| match content {
-        StoredContent::Sealed { chunk } => Some(*chunk),
+        StoredContent::Sealed(chunk) => Some(*chunk),
         StoredContent::Open(_) | StoredContent::Gap(_) | StoredContent::LeftOut => None,
     };
-    let found: Vec<Option<u64>> = rows.iter().map(|row| sealed_in(&row.content)).collect();
-    assert_eq!(found, [Some(1), Some(2), Some(2), None]);
+    let found: Vec<_> = rows.iter().map(|row| (row.change, row.first_line, sealed_in(&row.content))).collect();
+    assert_eq!(found, [(2, 1, Some(places[0])), (3, 2, Some(places[1])), (4, 4, Some(places[1])), (5, 5, None)]);
+    assert_eq!(store.small_chunks(&places).await.unwrap(), [(places[1], vec![0, 255])].into());
+    let unsealed = store.unsealed_rows(std::slice::from_ref(&one)).await.unwrap();
+    assert_eq!(unsealed[&one].rows.iter().map(|(place, _)| place.change).collect::<Vec<_>>(), [5]);
+
+    store.save(epoch, &Batch { chunks: vec![chunk(&batch.log_rows[3..], 9)], ..Batch::default() }).await.unwrap();
+    assert_eq!(store.counters().await.unwrap().change, 5, "the number of a sealed row is not used again");
 }
 
 /// This lookup lets a reader jump straight to any line in a log of a million lines.

@@ -4,7 +4,9 @@
 //! * [`writing`]: a batch is saved whole or not at all, and survives a crash (P3);
 //! * [`recovering`]: what a new leader reads; [`archiving`]: what leaves the journal with a row (P32);
 //! * [`reading`]: what the API reads about runs; [`logs`]: about logs; [`results`]: about rows;
-//! * [`keeping`]: cache records, secrets, documents, pins, and the deletion of runs.
+//! * [`sealing`]: readers get the same lines and positions from rows as from chunks (P14);
+//! * [`keeping`]: cache records, secrets, documents, pins, and the deletion of runs;
+//! * [`long_history`]: the queries that must not grow with the age of a fleet.
 //!
 //! [`store_contract!`](crate::store_contract) makes a test of each rule.
 
@@ -14,10 +16,12 @@ pub mod archiving;
 pub mod keeping;
 pub mod leading;
 pub mod logs;
+pub mod long_history;
 pub mod reading;
 pub mod recovering;
 pub mod results;
 pub mod rows;
+pub mod sealing;
 pub mod writing;
 
 use std::sync::Arc;
@@ -65,7 +69,6 @@ macro_rules! store_contract {
             recovering::p3_the_outbox_is_returned_in_order_and_unchanged,
             recovering::a_new_writer_continues_the_old_ones_numbers,
             recovering::only_open_runs_are_replayed,
-            recovering::a_finished_run_is_recalled_with_the_worker_entries_of_its_time,
             recovering::p9_only_the_newest_heard_entry_of_a_worker_is_kept,
             recovering::p14_open_logs_are_returned_with_their_stored_length,
             archiving::p32_a_closed_row_leaves_the_journal_with_its_result,
@@ -76,6 +79,7 @@ macro_rules! store_contract {
             reading::a_repeated_submit_is_recognized,
             logs::p14_log_rows_of_a_run_are_returned_in_storage_order,
             logs::p14_a_sealed_chunk_replaces_its_rows,
+            sealing::p14_sealing_changes_nothing_for_any_reader,
             logs::a_log_row_is_found_by_its_line_number,
             results::results_are_read_page_by_page_in_every_order,
             results::the_logs_of_a_run_lack_those_of_its_rows,
@@ -84,6 +88,10 @@ macro_rules! store_contract {
             keeping::documents_are_read_by_range_until_they_are_removed_or_expire,
             keeping::p27_a_pin_stays_until_it_is_removed,
             keeping::p27_a_deleted_run_leaves_nothing_and_others_stay_whole,
+            long_history::a_list_has_the_runs_that_match_whichever_index_it_walks,
+            long_history::a_finished_run_is_recalled_with_the_entries_of_its_own_workers,
+            long_history::a_new_leader_leaves_out_the_workers_that_were_lost_long_ago,
+            long_history::p27_the_index_follows_retries_cache_records_and_deletions,
         );
     };
     (@each $database:expr; $($module:ident::$rule:ident),+ $(,)?) => {

@@ -4,7 +4,7 @@ use longshore_core::journal::Entry;
 use longshore_protocol::RunId;
 use longshore_protocol::output::Offsets;
 use longshore_storage::store::Store;
-use longshore_storage::store::batch::{Batch, ChunkRow, OutboxRow};
+use longshore_storage::store::batch::{Batch, OutboxRow};
 use longshore_storage::store::recover::Counters;
 
 use super::TestDatabase;
@@ -72,30 +72,8 @@ pub async fn only_open_runs_are_replayed(database: &impl TestDatabase) {
         matches!(&replayed[..], [(2, Entry::RunSettled { run, .. }), (3, Entry::LeaseEnded { .. })] if *run == open)
     );
     assert_eq!(store.entries_of(done).await.unwrap().len(), 1);
-    let known = async |run| store.is_known(run).await.unwrap();
+    let known = async |run| store.known_runs(&[run, RunId::new()]).await.unwrap() == [run].into();
     assert_eq!((known(open).await, known(done).await, known(RunId::new()).await), (true, true, false));
-}
-
-/// The result leaves out entries about other runs, `heard` entries, and entries about workers that came after the run.
-pub async fn a_finished_run_is_recalled_with_the_worker_entries_of_its_time(database: &impl TestDatabase) {
-    let store = database.open().await;
-    let epoch = store.take_epoch("t").await.unwrap().unwrap();
-    let run = RunId::new();
-    let other = RunId::new();
-    let batch = Batch {
-        entries: vec![lost(1), settled(2, other), heard(3, 1), settled(4, run), lost(5)],
-        runs: vec![run_row(1, run, true), run_row(2, other, true)],
-        ..Batch::default()
-    };
-    store.save(epoch, &batch).await.unwrap();
-    let recalled = store.entries_to_recall(run).await.unwrap();
-    assert_eq!(recalled.iter().map(|(at, _)| *at).collect::<Vec<_>>(), [1, 4]);
-    let (rows, shown) = store.journal_and_view(run).await.unwrap().unwrap();
-    assert_eq!(rows.iter().map(|row| (row.at_ms, row.entry.clone())).collect::<Vec<_>>(), recalled);
-    assert_eq!((rows[1].seq, shown.view.summary.run, shown.done), (4, run, true));
-    assert!(store.journal_and_view(RunId::new()).await.unwrap().is_none());
-    let workers = store.journal_of_workers().await.unwrap();
-    assert_eq!(workers.iter().map(|row| row.seq).collect::<Vec<_>>(), [1, 3, 5]);
 }
 
 /// Tests rule P9 of `docs/internals/protocol.md`.
@@ -129,17 +107,11 @@ pub async fn p14_open_logs_are_returned_with_their_stored_length(database: &impl
         ..Batch::default()
     };
     store.save(epoch, &batch).await.unwrap();
-    let chunk = ChunkRow { claim: half.clone(), first_line: 1, lines: 2, before: Offsets::default(), bytes: 9 };
-    store.save(epoch, &Batch { chunks: vec![chunk], ..Batch::default() }).await.unwrap();
     let mut logs = store.open_logs().await.unwrap();
     logs.sort_by_key(|log| log.lines);
     let [first, second] = &logs[..] else { panic!("{logs:?}") };
-    assert_eq!((&first.claim, first.stored, first.open_from), (&silent, Offsets::default(), 1));
-    assert_eq!((&second.claim, second.lines, second.open_from), (&half, 3, 3));
-    assert_eq!((second.stored.stdout, second.open_before.stdout), (14, 8));
-    assert!(second.open_bytes > 0);
-    assert_eq!(store.open_rows(&half, 1, u64::MAX).await.unwrap().len(), 1, "the bytes of the sealed row are gone");
-    assert_eq!(store.open_rows(&half, 1, 3).await.unwrap().len(), 0);
+    assert_eq!((&first.claim, first.stored, first.lines), (&silent, Offsets::default(), 0));
+    assert_eq!((&second.claim, second.stored.stdout, second.lines), (&half, 14, 3));
 }
 
 async fn replayed(store: &dyn Store) -> Vec<(u64, Entry)> {

@@ -7,10 +7,12 @@ use longshore_protocol::output::{Ending, Offsets, Segment, Stream};
 use longshore_protocol::topology::Address;
 use longshore_protocol::{Attempt, ExecutionId, Incarnation, PoolName, RunId, WorkerId};
 use longshore_storage::store::batch::{
-    Batch, LogEnd, LogRow, NewLog, OutboxAbout, OutboxRow, RowContent, RunRow, StepRow,
+    Batch, ChunkRow, LogEnd, LogRow, NewLog, OutboxAbout, OutboxRow, RowContent, RunRow, StepRow,
 };
+use longshore_storage::store::log_rows::RowPlace;
 use longshore_storage::store::recover::JournalRow;
 use longshore_wire::logs::packed::pack;
+use serde_json::json;
 
 fn worker() -> WorkerId {
     "w1".parse().expect("a worker's name")
@@ -25,6 +27,25 @@ pub fn heard(seq: u64, number: u64) -> JournalRow {
 /// A journal entry that says that the worker used by `heard` is lost.
 pub fn lost(seq: u64) -> JournalRow {
     JournalRow { seq, at_ms: seq, entry: Entry::LeaseEnded { worker: worker() } }
+}
+
+/// A journal entry that says that a worker has started. The entry's number is also that of the start.
+pub fn joined(seq: u64, worker: &str) -> JournalRow {
+    let hello = json!({ "engine": "e", "pool": "default", "slots": 1, "version": "0", "host": "h", "records": [] });
+    let hello = serde_json::from_value(hello).expect("a hello");
+    let worker = worker.parse().expect("a worker's name");
+    JournalRow {
+        seq,
+        at_ms: seq,
+        entry: Entry::Joined { worker, incarnation: Incarnation { start: seq, nonce: 1 }, hello },
+    }
+}
+
+/// A journal entry that says that a worker has accepted the step `s` of a run.
+pub fn accepted(seq: u64, run: RunId, worker: &str) -> JournalRow {
+    let execution = ExecutionId::of_step(run, &"s".into());
+    let worker = worker.parse().expect("a worker's name");
+    JournalRow { seq, at_ms: seq, entry: Entry::Accepted { run, execution, attempt: Attempt(1), worker, number: 1 } }
 }
 
 /// An entry about a run.
@@ -122,4 +143,14 @@ pub fn log_row(change: u64, claim: &AttemptId, first_line: u64, offset: u64, tex
 /// The state of a log with this much of stdout.
 pub fn log_end(claim: &AttemptId, stdout: u64, lines: u64, closed: bool) -> LogEnd {
     LogEnd { claim: claim.clone(), stored: Offsets { stdout, stderr: 0 }, lines, closed }
+}
+
+/// A chunk with a file of this size, which replaces these rows of one log.
+pub fn chunk(rows: &[LogRow], bytes: u64) -> ChunkRow {
+    let place = |row: &LogRow| {
+        let RowContent::Lines { lines, .. } = row.content else { panic!("a gap is not sealed") };
+        RowPlace { change: row.change, first_line: row.first_line, lines }
+    };
+    let claim = rows[0].claim.clone();
+    ChunkRow { claim, is_of_data_row: false, rows: rows.iter().map(place).collect(), weight: bytes, bytes, data: None }
 }

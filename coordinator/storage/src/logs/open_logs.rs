@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use longshore_core::journal::LogGap;
+use longshore_protocol::RunId;
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::output::{Ending, Offsets, Segment, Stream};
-use longshore_protocol::{Attempt, ExecutionId, RunId};
 use longshore_wire::logs::packed::pack;
 
-use super::chunks::{CHUNK_BYTES, SealOrder, Sealed};
-use crate::store::batch::{Batch, ChunkRow, LogEnd, LogRow, RowContent};
+use super::seal::{Sealer, Size};
+use crate::store::batch::{Batch, LogEnd, LogRow, RowContent};
 use crate::store::recover::OpenLog;
 
 /// The approximate maximum size of a database row of log output. Rows are kept small because readers load many rows at
@@ -19,21 +19,17 @@ const ROW_BYTES: usize = 256 * 1024;
 /// How many bytes of a log's last line are kept: enough to tell errors apart.
 const LAST_LINE_BYTES: usize = 200;
 
-/// The logs that can still grow, and the closed logs that still have lines to move into chunk files.
+/// The logs that can still grow.
 #[derive(Debug, Default)]
 pub struct OpenLogs {
-    /// Attempts sort by run first, which [`OpenLogs::forget_run`] relies on.
     open: BTreeMap<AttemptId, OpenEnd>,
-    /// Closed logs that still have enough lines in the store to fill a chunk.
-    closed: BTreeMap<AttemptId, OpenEnd>,
     /// The logs with new lines that have not been added to a database batch yet.
     unwritten: BTreeSet<AttemptId>,
-    /// The logs that have enough lines to fill a chunk file. A log stays in this set until [`OpenLogs::to_seal`]
-    /// requests that the chunk be written.
-    due: BTreeSet<AttemptId>,
+    /// Learns of every row that is written.
+    pub sealer: Sealer,
 }
 
-/// The state of one log's *open end*: the lines that are not in a chunk file yet.
+/// The state of one log's *open end*: the lines that are not in a chunk yet.
 #[derive(Debug, Default)]
 struct OpenEnd {
     /// How many bytes of each stream were accepted. INVARIANT: all output from 0 up to these offsets has arrived, and
@@ -43,14 +39,6 @@ struct OpenEnd {
     /// Output that has not been added to a database batch yet.
     unwritten: Vec<Segment>,
     unwritten_lines: u64,
-    /// How many lines are in chunk files.
-    sealed_lines: u64,
-    /// The byte offsets of stdout and stderr after the last chunk.
-    sealed: Offsets,
-    /// The size of the log's rows that are not in a chunk yet.
-    open_bytes: u64,
-    /// Whether a task is currently moving this log's lines into chunk files.
-    sealing: bool,
     /// The unfinished last line of each stream. INVARIANT: the line begins at the stream's offset in `stored`.
     partial: Vec<Segment>,
     /// The last non-blank line of stderr, or of stdout if stderr has none. It is lost when the leader changes.
@@ -73,18 +61,12 @@ pub struct Added {
 impl OpenLogs {
     /// Continues the logs that were open when the last leader's term ended.
     pub fn recovered(logs: Vec<OpenLog>) -> Self {
-        let ends = logs.into_iter().map(|log| {
-            let end = OpenEnd {
-                stored: log.stored,
-                lines: log.lines,
-                sealed_lines: log.open_from - 1,
-                sealed: log.open_before,
-                open_bytes: log.open_bytes,
-                ..OpenEnd::default()
-            };
-            (log.claim, end)
-        });
-        Self { open: ends.collect(), ..Self::default() }
+        let mut recovered = Self::default();
+        for OpenLog { claim, stored, lines } in logs {
+            recovered.sealer.inherit(&claim, lines);
+            recovered.open.insert(claim, OpenEnd { stored, lines, ..OpenEnd::default() });
+        }
+        recovered
     }
 
     /// Begins the log of an attempt that was dispatched.
@@ -162,75 +144,30 @@ impl OpenLogs {
                 end.add(Segment { ending: Ending::Eof, ..partial });
             }
         }
-        end.write(claim, change, batch);
+        self.sealer.add(claim, end.write(claim, change, batch));
+        self.sealer.close(claim);
         if gap != LogGap::None {
             *change += 1;
             let content = RowContent::Gap(gap);
             batch.log_rows.push(LogRow { change: *change, claim: claim.clone(), first_line: end.lines + 1, content });
         }
         batch.log_ends.push(end.log_end(claim, true));
-        if end.open_bytes >= CHUNK_BYTES {
-            self.due.extend((!end.sealing).then(|| claim.clone()));
-            self.closed.insert(claim.clone(), end);
-        }
     }
 
     /// Puts the lines that were added into the batch.
     pub fn write(&mut self, change: &mut u64, batch: &mut Batch) {
         for key in std::mem::take(&mut self.unwritten) {
             if let Some(end) = self.open.get_mut(&key) {
-                end.write(&key, change, batch);
+                self.sealer.add(&key, end.write(&key, change, batch));
                 batch.log_ends.push(end.log_end(&key, false));
-                if end.open_bytes >= CHUNK_BYTES && !end.sealing {
-                    self.due.insert(key);
-                }
             }
-        }
-    }
-
-    /// Returns requests to seal the logs that have enough lines in the store to fill a chunk, at most one at a time for
-    /// each log. Call this after the batch is saved: sealing reads the rows.
-    pub fn to_seal(&mut self) -> Vec<SealOrder> {
-        let mut orders = Vec::new();
-        for due in std::mem::take(&mut self.due) {
-            if let Some(end) = self.open.get_mut(&due).or(self.closed.get_mut(&due)) {
-                end.sealing = true;
-                let first_line = end.sealed_lines + 1;
-                let end_line = end.lines + 1;
-                orders.push(SealOrder { claim: due, first_line, end_line, before: end.sealed });
-            }
-        }
-        orders
-    }
-
-    /// Records that these chunk files of a log have been written to disk. The caller must add their index rows to the
-    /// batch.
-    pub fn sealed(&mut self, claim: &AttemptId, chunks: &[(ChunkRow, Sealed)]) {
-        let Some(end) = self.open.get_mut(claim).or(self.closed.get_mut(claim)) else { return };
-        end.sealing = false;
-        for (chunk, sealed) in chunks {
-            end.sealed_lines = chunk.first_line + chunk.lines - 1;
-            end.sealed = sealed.after;
-            end.open_bytes = end.open_bytes.saturating_sub(sealed.raw_bytes);
-        }
-        // If enough lines remain, schedule another chunk, unless writing has just failed (`chunks` is empty). After a
-        // failure, the next log line triggers the retry, which avoids a tight loop.
-        if !chunks.is_empty() && end.open_bytes >= CHUNK_BYTES {
-            self.due.insert(claim.clone());
-        } else {
-            self.closed.remove(claim);
         }
     }
 
     /// Removes a finished run's logs from memory. At this point, a log can still be open only if no worker ever claimed
     /// its attempt.
     pub fn forget_run(&mut self, run: RunId) {
-        let first = AttemptId { run, execution: ExecutionId(uuid::Uuid::nil()), attempt: Attempt(0) };
-        let keys: Vec<AttemptId> =
-            self.open.range(first..).map(|(key, _)| key.clone()).take_while(|key| key.run == run).collect();
-        for key in keys {
-            self.open.remove(&key);
-        }
+        self.open.extract_if(AttemptId::all_of(run), |_, _| true).for_each(drop);
     }
 }
 
@@ -248,39 +185,26 @@ impl OpenEnd {
         self.unwritten.push(run);
     }
 
-    /// Puts the unwritten output into the batch, in rows of about [`ROW_BYTES`].
-    fn write(&mut self, of: &AttemptId, change: &mut u64, batch: &mut Batch) {
+    /// Puts the unwritten output into the batch, in rows of about [`ROW_BYTES`]. Returns the size of these rows.
+    fn write(&mut self, of: &AttemptId, change: &mut u64, batch: &mut Batch) -> Size {
         let mut first_line = self.lines + 1 - std::mem::take(&mut self.unwritten_lines);
-        let mut row = Vec::new();
-        let mut row_bytes = 0;
-        for run in std::mem::take(&mut self.unwritten) {
-            row_bytes += run.weight();
-            row.push(run);
-            if row_bytes >= ROW_BYTES {
-                self.write_row(of, &mut first_line, &row, change, batch);
-                row.clear();
-                row_bytes = 0;
+        let mut size = Size::default();
+        let mut unwritten = std::mem::take(&mut self.unwritten).into_iter().peekable();
+        while unwritten.peek().is_some() {
+            let mut row = Vec::new();
+            let mut weight = 0;
+            while let Some(run) = unwritten.next_if(|_| weight < ROW_BYTES) {
+                weight += run.weight();
+                row.push(run);
             }
+            *change += 1;
+            let lines = row.iter().map(Segment::count).sum();
+            let content = RowContent::Lines { lines, data: pack(&row) };
+            batch.log_rows.push(LogRow { change: *change, claim: of.clone(), first_line, content });
+            first_line += lines;
+            size.add(Size { rows: 1, weight: weight as u64 });
         }
-        if !row.is_empty() {
-            self.write_row(of, &mut first_line, &row, change, batch);
-        }
-    }
-
-    fn write_row(
-        &mut self,
-        of: &AttemptId,
-        first_line: &mut u64,
-        row: &[Segment],
-        change: &mut u64,
-        batch: &mut Batch,
-    ) {
-        *change += 1;
-        let lines = row.iter().map(Segment::count).sum();
-        self.open_bytes += row.iter().map(|run| run.weight() as u64).sum::<u64>();
-        let content = RowContent::Lines { lines, data: pack(row) };
-        batch.log_rows.push(LogRow { change: *change, claim: of.clone(), first_line: *first_line, content });
-        *first_line += lines;
+        size
     }
 
     fn log_end(&self, of: &AttemptId, closed: bool) -> LogEnd {

@@ -12,9 +12,16 @@ use longshore_protocol::topology::Address;
 use longshore_protocol::{RunId, StepName};
 use serde::{Deserialize, Serialize};
 
+use super::chunks::ChunkPlace;
+use super::cleanup::CleanupChange;
 use super::documents::DocumentChanges;
+use super::log_rows::RowPlace;
 use super::recover::JournalRow;
 use super::row_journal::RowJournal;
+
+/// How many rows of one table a transaction deletes. Deleting them takes far less than a second, so the leader's epoch
+/// does not expire (P21).
+pub const DELETED_AT_ONCE: u32 = 10_000;
 
 /// What one transaction writes. The writer assigns all numbers (`seq`, `change`, `id`). `change` is one sequence for
 /// all changes to runs, steps and logs, so that a client can resume after the last change that it saw.
@@ -41,7 +48,7 @@ pub struct Batch {
     pub log_rows: Vec<LogRow>,
     /// The new end positions of logs that grew or were closed. If a log appears several times, its last entry wins.
     pub log_ends: Vec<LogEnd>,
-    /// Chunks whose file is on disk.
+    /// New chunks, which replace their rows.
     pub chunks: Vec<ChunkRow>,
     /// Cache records that are new or changed.
     pub cache: BTreeMap<CacheKey, CacheRecord>,
@@ -53,9 +60,11 @@ pub struct Batch {
     pub documents: DocumentChanges,
     /// Deletes a limited number of the documents that have expired by this time, before `documents` is written.
     pub expire_documents: Option<Millis>,
+    /// Changes to the index of references, in order.
+    pub cleanup: Vec<CleanupChange>,
     /// The runs to delete, after the batch's other changes are written. This deletes their journal entries, views,
-    /// results, image pins, logs, and the cache records of those logs. A very large run may be deleted only in
-    /// part, cache records first. Repeat the deletion until the run is unknown.
+    /// results, image pins, logs, and the cache records of those logs. If they have [too many rows](DELETED_AT_ONCE),
+    /// they may be deleted only in part, cache records first. Repeat the deletion until the runs are unknown.
     pub deleted: Vec<RunId>,
 }
 
@@ -185,17 +194,33 @@ pub struct LogEnd {
     pub closed: bool,
 }
 
-/// A chunk whose file is on disk.
-#[derive(Debug)]
+/// A chunk of a log. If it has a file, that file is on disk.
+#[derive(Clone, Debug)]
 pub struct ChunkRow {
     /// The attempt whose log it is.
     pub claim: AttemptId,
-    /// The number of the chunk's first line.
-    pub first_line: u64,
-    /// How many lines the chunk has.
-    pub lines: u64,
-    /// Offsets of the streams before the chunk's first line.
-    pub before: Offsets,
-    /// Size of the file.
+    /// Whether the log is that of a data row, and so no part of the run's log.
+    pub is_of_data_row: bool,
+    /// The rows that the chunk replaces. INVARIANT: there is at least one, and they follow each other in their log.
+    pub rows: Vec<RowPlace>,
+    /// The size of the chunk's output, as measured by [`Segment::weight`](longshore_protocol::output::Segment::weight).
+    pub weight: u64,
+    /// The chunk's compressed size.
     pub bytes: u64,
+    /// The content of a chunk that is too small for a file.
+    pub data: Option<Vec<u8>>,
+}
+
+impl ChunkRow {
+    /// Where readers find the chunk.
+    pub fn place(&self) -> ChunkPlace {
+        ChunkPlace {
+            execution: self.claim.execution,
+            attempt: self.claim.attempt,
+            first_line: self.rows.first().map_or(1, |row| row.first_line),
+            lines: self.rows.iter().map(|row| row.lines).sum(),
+            weight: self.weight,
+            in_database: self.rows.last().map(|row| row.change).filter(|_| self.data.is_some()),
+        }
+    }
 }

@@ -169,7 +169,8 @@ impl dyn Store + '_ {
     pub fn get_for_writer<C: Collection>(&self, key: C::Key<'_>) -> Answer<'_, Option<C::Value>> {
         let id = C::id(key);
         Box::pin(async move {
-            self.document_for_writer(C::KIND, &id).await?.map(|json| from_json(C::KIND.word(), &json)).transpose()
+            let found = self.documents_for_writer(C::KIND, &[id]).await?.into_values().next();
+            found.map(|json| from_json(C::KIND.word(), &json)).transpose()
         })
     }
 

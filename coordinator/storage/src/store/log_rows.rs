@@ -3,6 +3,14 @@
 use longshore_core::journal::LogGap;
 use longshore_protocol::{Attempt, ExecutionId, RunId, StepName};
 
+use super::chunks::ChunkPlace;
+
+/// How many rows a reader may ask for without a limit on their size. A row has up to 256 KiB.
+pub const ROWS_OF_ANY_SIZE: u32 = 16;
+
+/// How many bytes of lines a reader gets at most if it asks for more rows than that.
+pub const PAGE_BYTES: u64 = 4 * 1024 * 1024;
+
 /// Which logs to read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Selection {
@@ -35,15 +43,12 @@ pub struct StoredRow {
 }
 
 /// The content of a row.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub enum StoredContent {
     /// The row's lines, [packed](longshore_wire::logs::packed::pack).
     Open(Vec<u8>),
     /// The row's lines are in a chunk.
-    Sealed {
-        /// The number of the chunk's first line.
-        chunk: u64,
-    },
+    Sealed(ChunkPlace),
     /// Bytes that never arrived.
     Gap(LogGap),
     /// An empty marker that only advances the reader's position. It replaces the run's newest stored log output if that
@@ -53,7 +58,7 @@ pub enum StoredContent {
 }
 
 /// The position and line count of a log row, without its content. Used to seek in a log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RowPlace {
     /// The row's change number.
     pub change: u64,
@@ -61,4 +66,13 @@ pub struct RowPlace {
     pub first_line: u64,
     /// How many lines the row has; 0 for a gap.
     pub lines: u64,
+}
+
+/// The rows of a log that are in no chunk.
+#[derive(Debug, Default)]
+pub struct UnsealedRows {
+    /// Whether the log is that of a data row.
+    pub is_of_data_row: bool,
+    /// Each row with its [packed](longshore_wire::logs::packed::pack) lines, in order. A gap is not among them.
+    pub rows: Vec<(RowPlace, Vec<u8>)>,
 }

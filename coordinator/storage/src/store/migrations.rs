@@ -16,6 +16,8 @@ pub(super) const SQLITE: &[(&str, &str)] = &[
     ("service", include_str!("../../migrations/sqlite/0006_service.sql")),
     ("results", include_str!("../../migrations/sqlite/0007_results.sql")),
     ("sandbox runs", include_str!("../../migrations/sqlite/0008_sandbox_runs.sql")),
+    ("sealed logs", include_str!("../../migrations/sqlite/0009_sealed_logs.sql")),
+    ("long history", include_str!("../../migrations/sqlite/0010_long_history.sql")),
 ];
 
 pub(super) const POSTGRES: &[(&str, &str)] = &[
@@ -26,6 +28,8 @@ pub(super) const POSTGRES: &[(&str, &str)] = &[
     ("results", include_str!("../../migrations/postgres/0005_results.sql")),
     ("sandbox runs", include_str!("../../migrations/postgres/0006_sandbox_runs.sql")),
     ("older leader", include_str!("../../migrations/postgres/0007_older_leader.sql")),
+    ("sealed logs", include_str!("../../migrations/postgres/0008_sealed_logs.sql")),
+    ("long history", include_str!("../../migrations/postgres/0009_long_history.sql")),
 ];
 
 pub(super) fn migrator(steps: &'static [(&str, &str)]) -> Migrator {

@@ -1,18 +1,21 @@
 //! The store, which is the coordinator's database. It holds the journal, the *read tables* with the current views of
-//! runs and steps, the outbox, and the log lines that are not in chunk files yet.
+//! runs and steps, the outbox, and the log lines that are not in chunk files.
 //!
 //! [`Store`] is the contract. [`sqlite`] keeps everything in one file, [`postgres`] on a server. By concern:
 //!
 //! * [`epoch`] decides who leads (P21). It is a row that is taken by compare-and-set and renewed by every transaction.
 //! * [`batch`] is the only way to write: everything that follows from a batch of inputs, in one transaction (P3).
 //! * [`recover`] has what a new leader reads: entries of open runs, messages in the outbox, and open logs.
-//! * [`runs`], [`results`] and [`log_rows`] have the types that the API reads.
+//! * [`runs`], [`results`], [`log_rows`] and [`chunks`] have the types that the API reads.
 //! * [`row_journal`] keeps the entries of data rows that have left the journal (P32).
+//! * [`cleanup`] is the index of what runs refer to, and [`workers`] selects the journal's entries about workers.
 //! * [`documents`] holds the state that does not belong to a run.
 //!
 //! All databases share the SQL statements in `sql/`. Each has a folder of migrations.
 
 pub mod batch;
+pub mod chunks;
+pub mod cleanup;
 pub mod contents;
 pub mod documents;
 pub mod epoch;
@@ -25,30 +28,39 @@ pub mod results;
 pub mod row_journal;
 pub mod runs;
 pub mod sqlite;
+mod value;
+pub mod workers;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use batch::{Batch, OutboxRow};
+use chunks::ChunkPlace;
+use cleanup::{Age, Expired, ExpiredRun, Expiry, Reference, UnrecordedRun};
 use documents::{DocumentRange, Kind};
 use futures_util::future::BoxFuture;
-use log_rows::{RowPlace, Selection, StoredRow};
+use log_rows::{RowPlace, Selection, StoredRow, UnsealedRows};
 use longshore_core::journal::{CacheKey, CacheRecord, Entry, Millis};
 use longshore_core::view::{RowView, RunSummary, StepView};
 use longshore_pipeline::RowId;
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::secret::Sealed;
-use longshore_protocol::{Attempt, Epoch, ExecutionId, RunId, StepName};
+use longshore_protocol::{Attempt, BlobHash, Epoch, ExecutionId, RunId, SnapshotId, StepName, WorkerId};
 use longshore_wire::logs::packed::UnreadableLog;
+use longshore_wire::retention::KeptSnapshot;
 use recover::{Counters, JournalRow, OpenLog};
 use results::ResultQuery;
 use row_journal::{RowJournal, StoredResult};
 use runs::{Changed, RunFilter, RunState, Submitted};
 use serde::de::DeserializeOwned;
+use workers::WorkerEntries;
 
 /// The future that a store's methods return.
 pub type Answer<'a, T> = BoxFuture<'a, Result<T, StoreError>>;
+
+/// The journal entries of some runs, in order. A run with an entry that cannot be read has that error instead.
+pub type Journals = BTreeMap<RunId, Result<Vec<Entry>, StoreError>>;
 
 /// Keeps everything that must outlive a coordinator. The kind of store is known when a process starts, so the rest uses
 /// `Arc<dyn Store>`. A boxed future costs nothing compared with a transaction.
@@ -84,18 +96,18 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// a time.
     fn save<'a>(&'a self, epoch: Epoch, batch: &'a Batch) -> Answer<'a, ()>;
 
-    /// Whether a run exists. Used by the writer, which must not wait for readers.
-    fn is_known(&self, run: RunId) -> Answer<'_, bool>;
+    /// Those of these runs that exist. Used by the writer, which must not wait for readers.
+    fn known_runs<'a>(&'a self, runs: &'a [RunId]) -> Answer<'a, BTreeSet<RunId>>;
 
-    /// The entries of the workers and of every run that is not done, in order. Only a worker's newest `EventsProcessed`
-    /// entry matters, because each replaces the one before.
+    /// The entries of every run that is not done, in order with those of the workers that a new leader needs: the
+    /// workers that these runs name, the live workers, and the [last](longshore_core::LOST_WORKERS_KEPT) lost ones.
     fn entries_to_replay(&self) -> Answer<'_, Vec<JournalRow>>;
 
     /// The journal entries that are needed to load a finished run into the core again, in order. These are the run's
-    /// entries and the workers' entries, except for `EventsProcessed`, which no longer matters.
+    /// entries, and the workers' entries that they [need](WorkerEntries::needed_by).
     fn entries_to_recall(&self, run: RunId) -> Answer<'_, Vec<(Millis, Entry)>>;
 
-    /// The journal's entries about workers, in order.
+    /// All of the journal's entries about workers, in order. Their number grows with the age of the fleet.
     fn journal_of_workers(&self) -> Answer<'_, Vec<JournalRow>>;
 
     /// Reads the journal entries that would [restore](Self::entries_to_recall) a run, and the run as the API shows it,
@@ -111,9 +123,9 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// The logs that may still grow, of runs that are not done.
     fn open_logs(&self) -> Answer<'_, Vec<OpenLog>>;
 
-    /// Reads a log's rows that are not in a chunk yet, from line `from` up to but excluding line `before`. Each row is
-    /// [packed](longshore_wire::logs::packed::pack).
-    fn open_rows<'a>(&'a self, claim: &'a AttemptId, from: u64, before: u64) -> Answer<'a, Vec<Vec<u8>>>;
+    /// Reads the rows of these logs that are in no chunk yet, to seal them. Returns nothing while a coordinator before
+    /// 0.5.0 uses the store, because that one would not find the lines of a new chunk.
+    fn unsealed_rows<'a>(&'a self, logs: &'a [AttemptId]) -> Answer<'a, BTreeMap<AttemptId, UnsealedRows>>;
 
     /// At most `limit` runs, newest first.
     fn list_runs<'a>(&'a self, filter: &'a RunFilter, limit: u32) -> Answer<'a, Vec<RunSummary>>;
@@ -138,9 +150,13 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// Both are read from one snapshot.
     fn changes_after(&self, run: RunId, change: u64) -> Answer<'_, (Vec<(u64, Changed)>, bool)>;
 
-    /// Reads at most `limit` log rows in order, starting at the change number `from`. If a whole run is selected, the
-    /// logs of `for_each` data rows are left out. A [marker](log_rows::StoredContent::LeftOut) at the end lets the
-    /// reader skip past them.
+    /// Reads the next log rows in order, without skipping any, starting at the change number `from`. If there are two
+    /// or more such rows, at least two are returned. At most `limit` rows come with their lines, and a `limit` above
+    /// [`ROWS_OF_ANY_SIZE`](log_rows::ROWS_OF_ANY_SIZE) returns at most [`PAGE_BYTES`](log_rows::PAGE_BYTES) of lines.
+    /// There can be more rows that are sealed.
+    ///
+    /// If a whole run is selected, the logs of `for_each` data rows are left out. A
+    /// [marker](log_rows::StoredContent::LeftOut) at the end lets the reader skip past them.
     fn log_rows<'a>(&'a self, of: &'a Selection, from: u64, limit: u32) -> Answer<'a, Vec<StoredRow>>;
 
     /// The row that holds a line of one log. If the log is shorter, its last row.
@@ -150,18 +166,8 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// [`log_rows`](Self::log_rows).
     fn rows_before<'a>(&'a self, of: &'a Selection, before: u64, limit: u32) -> Answer<'a, Vec<RowPlace>>;
 
-    /// Whether any selected log other than this attempt's has rows strictly between the two change numbers.
-    fn is_mixed<'a>(
-        &'a self,
-        of: &'a Selection,
-        execution: ExecutionId,
-        attempt: Attempt,
-        after: u64,
-        before: u64,
-    ) -> Answer<'a, bool>;
-
-    /// The chunks of one log: first line and number of lines of each.
-    fn chunks(&self, execution: ExecutionId, attempt: Attempt) -> Answer<'_, Vec<(u64, u64)>>;
+    /// The packed lines of chunks that are [in the database](ChunkPlace::in_database). Those of deleted runs are missing.
+    fn small_chunks<'a>(&'a self, chunks: &'a [ChunkPlace]) -> Answer<'a, BTreeMap<ChunkPlace, Vec<u8>>>;
 
     /// The whole journal of one run, for tests and for people.
     fn entries_of(&self, run: RunId) -> Answer<'_, Vec<Entry>>;
@@ -169,9 +175,6 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// The cache records that exist for these keys, in any order. Uses the writer's connection, so that the writer does
     /// not wait behind other reads.
     fn cache_records<'a>(&'a self, keys: &'a [CacheKey]) -> Answer<'a, Vec<CacheRecord>>;
-
-    /// At most `limit` cache records whose snapshots were pushed, in the order of their keys.
-    fn pushed_records<'a>(&'a self, after: Option<&'a CacheKey>, limit: u32) -> Answer<'a, Vec<CacheRecord>>;
 
     /// Reads a tenant's encrypted secret. Uses the writer's connection, so that the writer does not wait behind other
     /// reads.
@@ -186,8 +189,8 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// The content of a document.
     fn document<'a>(&'a self, kind: Kind, id: &'a str) -> Answer<'a, Option<String>>;
 
-    /// Like [`document`](Self::document), but for the writer, which must not wait for readers.
-    fn document_for_writer<'a>(&'a self, kind: Kind, id: &'a str) -> Answer<'a, Option<String>>;
+    /// The contents of those of these documents that exist, by id. Used by the writer, which must not wait for readers.
+    fn documents_for_writer<'a>(&'a self, kind: Kind, ids: &'a [String]) -> Answer<'a, BTreeMap<String, String>>;
 
     /// The contents of some documents, sorted by id.
     fn documents<'a>(&'a self, range: DocumentRange<'a>) -> Answer<'a, Vec<String>>;
@@ -211,8 +214,64 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// The pinned runs, by id.
     fn pinned(&self) -> Answer<'_, Vec<RunId>>;
 
-    /// About how many bytes a run's journal entries, views and logs take, its chunks included.
-    fn run_bytes(&self, run: RunId) -> Answer<'_, u64>;
+    /// The pinned runs that exist, newest first.
+    fn pinned_runs(&self) -> Answer<'_, Vec<RunSummary>>;
+
+    /// The entries of some workers, in order.
+    fn entries_of_workers<'a>(&'a self, wanted: &'a WorkerEntries) -> Answer<'a, Vec<JournalRow>>;
+
+    /// The [current](WorkerEntries::current) entries of these workers. Used by the writer, which must not wait for readers.
+    fn workers_for_writer<'a>(&'a self, workers: &'a BTreeSet<WorkerId>) -> Answer<'a, Vec<JournalRow>>;
+
+    /// At most `limit` workers that were lost by this time and still have their queues, in the order of their losses.
+    fn lost_workers(&self, by_ms: Millis, limit: u32) -> Answer<'_, Vec<WorkerId>>;
+
+    /// About how many bytes the journal entries, views and logs of each of these runs take, their chunks included.
+    fn sizes_of_runs<'a>(&'a self, runs: &'a [RunId]) -> Answer<'a, BTreeMap<RunId, u64>>;
+
+    /// The journals of those of these runs that have one.
+    fn journals<'a>(&'a self, runs: &'a [RunId]) -> Answer<'a, Journals>;
+
+    /// At most `limit` [unrecorded](cleanup) runs after this one, by id.
+    fn unrecorded_runs(&self, only_done: bool, after: Option<RunId>, limit: u32) -> Answer<'_, Vec<UnrecordedRun>>;
+
+    /// At most `limit` expired runs after this place, oldest first.
+    fn expired_runs<'a>(
+        &'a self,
+        expiry: &'a Expiry,
+        which: Expired,
+        after: Age,
+        limit: u32,
+    ) -> Answer<'a, Vec<ExpiredRun>>;
+
+    /// The size of all deletable runs except the expired sandboxes, with their measured blobs. A blob counts once.
+    fn counted_bytes<'a>(&'a self, expiry: &'a Expiry) -> Answer<'a, u64>;
+
+    /// At most `limit` of the referenced blobs whose size the index does not have.
+    fn unmeasured_blobs(&self, limit: u32) -> Answer<'_, Vec<BlobHash>>;
+
+    /// At most `limit` deleted runs after this one, by id, whose references have not been released.
+    fn deleted_runs(&self, after: Option<RunId>, limit: u32) -> Answer<'_, Vec<RunId>>;
+
+    /// The next references of these runs, at most `limit` and none only at the end. Expired runs count as deleted.
+    fn references_of<'a>(
+        &'a self,
+        runs: &'a [RunId],
+        expiry: &'a Expiry,
+        after: Option<&'a Reference>,
+        limit: u32,
+    ) -> Answer<'a, Vec<Reference>>;
+
+    /// Those of these blobs to which the index has a reference, even one of a deleted run.
+    fn referenced_blobs<'a>(&'a self, blobs: &'a [BlobHash]) -> Answer<'a, BTreeSet<BlobHash>>;
+
+    /// For each of these snapshots, the newest run that the index has a reference of, with the time of its submission.
+    /// With `tenant`, only that tenant's runs and those of its repositories' forks count.
+    fn keepers<'a>(
+        &'a self,
+        snapshots: &'a [SnapshotId],
+        tenant: Option<&'a str>,
+    ) -> Answer<'a, BTreeMap<SnapshotId, (Millis, KeptSnapshot)>>;
 
     /// How many messages are in the outbox.
     fn outbox_rows(&self) -> Answer<'_, u64>;
@@ -224,8 +283,21 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// Returns the last epoch that was taken, even if it has expired. Does not wait for a running transaction.
     fn epoch(&self) -> Answer<'_, Epoch>;
 
+    /// Says how many of the readers' connections are in use, after waiting for one of them as a read would. Sends no
+    /// statement. The answer also comes if no connection becomes free in time.
+    fn probe_readers(&self) -> BoxFuture<'_, ReaderConnections>;
+
     /// Closes the store. Its methods fail afterwards.
     fn close(&self) -> BoxFuture<'_, ()>;
+}
+
+/// How many connections for reading a store uses, and how many more it could use.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ReaderConnections {
+    /// The connections on which a read is under way.
+    pub busy: u32,
+    /// The idle connections, and those that the store has not opened yet.
+    pub free: u32,
 }
 
 /// Why the store could not do something.

@@ -11,12 +11,13 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use sqlx::postgres::{PgConnectOptions, PgPoolOptions};
-use sqlx::{ConnectOptions, Connection as _, Executor, PgConnection, PgPool, Postgres, Row as _};
+use sqlx::{ConnectOptions, Connection as _, Executor, PgConnection, PgPool, Postgres, QueryBuilder, Row as _};
 
 pub use sql::SqlStore as PostgresStore;
 
 use super::StoreError;
 use super::migrations::{POSTGRES, migrator};
+use super::value::Value;
 
 type Db = Postgres;
 
@@ -27,6 +28,12 @@ const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED";
 
 /// Begins a read transaction, in which all queries see the same snapshot.
 const BEGIN_READING: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY";
+
+/// Like [`BEGIN_READING`], for queries that find a few rows in large tables. Whatever the planner estimates, it must
+/// follow the indexes from row to row.
+const BEGIN_BY_INDEX: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY; SET LOCAL enable_seqscan = off; \
+                              SET LOCAL enable_bitmapscan = off; SET LOCAL enable_hashjoin = off; \
+                              SET LOCAL enable_mergejoin = off";
 
 /// The error code `lock_not_available`. It means that another process has locked the epoch's row, and so is the leader.
 const LOCKED: &str = "55P03";
@@ -47,6 +54,77 @@ macro_rules! now_ms {
     };
 }
 
+/// The condition that a value is in a [`list`], which is bound to this parameter.
+macro_rules! in_list {
+    ($parameter:literal) => {
+        concat!(" = ANY(", $parameter, ")")
+    };
+}
+
+/// A [`list`] that is bound to this parameter, as a table with the column `value`.
+macro_rules! table_of_list {
+    ($parameter:literal) => {
+        concat!("(SELECT unnest(", $parameter, ") AS value)")
+    };
+}
+
+/// Binds any number of keys as one parameter, for `in_list!`.
+fn list<T>(keys: impl IntoIterator<Item = T>) -> Vec<T> {
+    keys.into_iter().collect()
+}
+
+/// Inserts any number of rows with one statement. `head` names the table and its columns, and `tail` handles conflicts.
+/// Each column is bound as an array, so the statement's text is always the same and is prepared only once.
+async fn insert<const COLUMNS: usize>(
+    to: &mut PgConnection,
+    head: &'static str,
+    tail: &'static str,
+    rows: Vec<[Value; COLUMNS]>,
+) -> Result<(), StoreError> {
+    if rows.is_empty() {
+        return Ok(());
+    }
+    let mut columns: [Column; COLUMNS] = std::array::from_fn(|_| Column::default());
+    for row in rows {
+        columns.iter_mut().zip(row).for_each(|(column, value)| column.push(value));
+    }
+    let mut query = QueryBuilder::<Db>::new(head);
+    let mut arrays = query.push(" SELECT * FROM unnest(").separated(", ");
+    for Column { numbers, texts, bytes, flags } in columns {
+        if !numbers.is_empty() {
+            arrays.push_bind(numbers);
+        } else if !texts.is_empty() {
+            arrays.push_bind(texts);
+        } else if !bytes.is_empty() {
+            arrays.push_bind(bytes);
+        } else {
+            arrays.push_bind(flags);
+        }
+    }
+    query.push(") ").push(tail).build().execute(to).await?;
+    Ok(())
+}
+
+/// The values of one column. They all have the same type, so only one of the lists is used.
+#[derive(Default)]
+struct Column {
+    numbers: Vec<Option<i64>>,
+    texts: Vec<Option<String>>,
+    bytes: Vec<Option<Vec<u8>>>,
+    flags: Vec<Option<bool>>,
+}
+
+impl Column {
+    fn push(&mut self, value: Value) {
+        match value {
+            Value::Number(number) => self.numbers.push(number),
+            Value::Text(text) => self.texts.push(text),
+            Value::Bytes(bytes) => self.bytes.push(bytes),
+            Value::Flag(flag) => self.flags.push(flag),
+        }
+    }
+}
+
 // The module `sql` is declared this far down, because a macro like `now_ms!` only exists below its definition.
 #[path = "sql/mod.rs"]
 #[allow(clippy::duplicate_mod)] // intended: the same SQL is compiled for each database
@@ -62,8 +140,9 @@ const READERS: u32 = 8;
 /// How long a request waits for a connection while the server is unreachable. The client can retry.
 const ACQUIRE_MAX: Duration = Duration::from_secs(5);
 
-/// How long migrating the tables may take, including the wait for another coordinator that does so already.
-const MIGRATE_MAX: Duration = Duration::from_mins(5);
+/// How long migrating the tables may take, including the wait for another coordinator that does so already. A
+/// migration may build indexes over tens of millions of runs.
+const MIGRATE_MAX: Duration = Duration::from_hours(1);
 
 /// How long a used connection may take to answer a ping, before it goes back to the pool.
 const PING_MAX: Duration = Duration::from_secs(2);
@@ -74,11 +153,19 @@ const SESSION_ROUNDS: u32 = 3;
 /// Timeouts for the writer's database sessions. The server ends a transaction that is idle for 2 s, because its client
 /// must be frozen or gone. That frees the lock before leadership expires after 3 s. A standby waits up to those 3 s for
 /// the lock. No statement should take as long as 10 s.
+///
+/// The writer finds every row by an index. The planner must not choose otherwise, because it keeps a statement's plan
+/// while a table such as the outbox grows from no rows to thousands within a second. A bitmap scan would not mark the
+/// index entries of deleted rows, and so would visit them again. A forbidden scan makes a plan look so expensive that
+/// the server would compile it, so compiling is off too.
 const WRITER_SESSION: &str = "SET idle_in_transaction_session_timeout = '2s'; SET lock_timeout = '3s'; \
-                              SET statement_timeout = '10s'; SET synchronous_commit = on";
+                              SET statement_timeout = '10s'; SET synchronous_commit = on; \
+                              SET enable_seqscan = off; SET enable_bitmapscan = off; SET jit = off";
 
-/// Settings of the readers' sessions. A client that is gone must not hold back the server's vacuum.
-const READER_SESSION: &str = "SET idle_in_transaction_session_timeout = '60s'; SET statement_timeout = '300s'";
+/// Settings of the readers' sessions. A client that is gone must not hold back the server's vacuum. Compiling a
+/// query takes longer than running it, but the server would do so as soon as its tables are large.
+const READER_SESSION: &str =
+    "SET idle_in_transaction_session_timeout = '60s'; SET statement_timeout = '300s'; SET jit = off";
 
 /// The address of a Postgres database: `postgres://user:password@host:5432/database`, with sqlx's parameters
 /// (`sslmode=verify-full`, `sslrootcert=…`). Printing it does not show the password (promise 8 in
@@ -120,7 +207,8 @@ impl FromStr for PostgresAddress {
         let options: PgConnectOptions = text.parse().map_err(|_| "it is not a valid Postgres address".to_owned())?;
         // Leave `extra_float_digits` unset. PgBouncer rejects connections that set it, and the store has no
         // floating-point numbers.
-        let options = options.application_name("longshore coordinator").extra_float_digits(None);
+        let options =
+            options.application_name(concat!("longshore ", env!("CARGO_PKG_VERSION"))).extra_float_digits(None);
         // Turn off statement logging. Otherwise sqlx would log a warning for every slow statement.
         Ok(Self(Box::new(options.disable_statement_logging())))
     }
@@ -140,12 +228,13 @@ impl PostgresStore {
         };
         let opened = tokio::time::timeout(MIGRATE_MAX, opening).await.unwrap_or(Err(StoreError::Silent(MIGRATE_MAX)));
         opened.map_err(|error| StoreError::Unusable { address: address.to_string(), error: Box::new(error) })?;
-        Ok(Self::as_it_is(address))
+        Ok(Self { is_migrated: true, ..Self::as_it_is(address) })
     }
 
     /// Opens the database without migrating it. The first query connects.
     pub(crate) fn as_it_is(address: &PostgresAddress) -> Self {
-        Self { writer: pool(address, WRITERS, WRITER_SESSION), readers: pool(address, READERS, READER_SESSION) }
+        let writer = pool(address, WRITERS, WRITER_SESSION);
+        Self { writer, readers: pool(address, READERS, READER_SESSION), is_migrated: false }
     }
 
     /// Returns the marker that identifies the coordinators' shared directory. If the database has no marker yet, stores
@@ -158,6 +247,13 @@ impl PostgresStore {
         let (marker,) = sqlx::query_as("SELECT marker FROM directory WHERE id = 1").fetch_one(&self.writer).await?;
         Ok(marker)
     }
+}
+
+/// Whether a coordinator before 0.5.0 is connected, as during a rolling update. Those all give this name.
+async fn has_older_coordinator(readers: &PgPool) -> Result<bool, StoreError> {
+    let query = "SELECT EXISTS (SELECT 1 FROM pg_stat_activity WHERE application_name = 'longshore coordinator' \
+                 AND datname = current_database() AND usename = current_user)";
+    Ok(sqlx::query_scalar(query).fetch_one(readers).await?)
 }
 
 /// Connects to the database and returns the server's version, for `longshore doctor`.

@@ -35,10 +35,4 @@ pub struct OpenLog {
     pub stored: Offsets,
     /// The log's number of lines.
     pub lines: u64,
-    /// The first line that is in no chunk.
-    pub open_from: u64,
-    /// The byte offsets of stdout and stderr before the line `open_from`.
-    pub open_before: Offsets,
-    /// Size of the rows that are in no chunk.
-    pub open_bytes: u64,
 }

@@ -1,13 +1,12 @@
 //! The journal entries of finished data rows, which are kept with their results (P32).
 
-use std::collections::BTreeMap;
-
 use longshore_core::journal::{Entry, Millis};
 use longshore_core::view::RowView;
 use longshore_pipeline::RowId;
 use longshore_protocol::{RunId, StepName};
 
 use super::recover::JournalRow;
+use super::workers::{WorkerEntries, in_order, workers_named_in};
 use super::{Store, StoreError, from_json, to_json};
 
 /// The zstd compression level. It is low because the store's only writer compresses every data row's entries, so speed
@@ -62,8 +61,10 @@ impl dyn Store + '_ {
         let archived = stored.filter(|stored| stored.view.verdict.is_some()).and_then(|stored| stored.journal);
         let own = archived.map(|journal| journal.rows()).transpose()?.unwrap_or_default();
         let last = own.last().map_or(u64::MAX, |row| row.seq);
-        let all = rows.into_iter().chain(own).filter(|row| row.seq <= last);
-        let by_seq: BTreeMap<_, _> = all.map(|row| (row.seq, (row.at_ms, row.entry))).collect();
-        Ok(by_seq.into_values().collect())
+        let workers = workers_named_in(own.iter().map(|row| &row.entry));
+        let from = rows.iter().find(|row| row.entry.run().is_some()).map_or(0, |row| row.seq);
+        let of_workers = self.entries_of_workers(&WorkerEntries { workers, from, before: Some(last) }).await?;
+        let all = rows.into_iter().chain(own).chain(of_workers).filter(|row| row.seq <= last).collect();
+        Ok(in_order(all).into_iter().map(|row| (row.at_ms, row.entry)).collect())
     }
 }

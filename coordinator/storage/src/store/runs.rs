@@ -41,13 +41,16 @@ impl RunFilter {
         Self { labels: labels.into_iter().map(|(key, value)| format!("{key}={value}")).collect(), ..Self::default() }
     }
 
+    /// The texts of a run in which a search looks, in lower case.
+    pub(super) fn searched_texts(run: &RunSummary) -> impl Iterator<Item = String> {
+        let labels = Self::SEARCHED_LABELS.iter().filter_map(|key| run.labels.get(*key));
+        labels.chain([&run.name]).map(|text| text.to_ascii_lowercase()).chain([run.run.to_string()])
+    }
+
     /// Applies the filter in memory, as [`Store::list_runs`](super::Store::list_runs) does in the database.
     pub fn matches(&self, run: &RunSummary) -> bool {
         let Self { tenant, other_tenants, name, search, state, labels, without, sandboxes, before } = self;
-        let has = |part: String| {
-            let labels = Self::SEARCHED_LABELS.iter().filter_map(|key| run.labels.get(*key));
-            labels.chain([&run.name, &run.run.to_string()]).any(|text| text.to_ascii_lowercase().contains(&part))
-        };
+        let has = |part: String| Self::searched_texts(run).any(|text| text.contains(&part));
         tenant.as_ref().is_none_or(|tenant| *tenant == run.tenant || other_tenants.contains(&run.tenant))
             && name.as_ref().is_none_or(|name| *name == run.name)
             && search.as_deref().map(str::to_ascii_lowercase).is_none_or(has)

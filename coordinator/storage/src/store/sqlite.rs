@@ -1,17 +1,19 @@
 //! The store's SQLite backend, which keeps the database in one file and needs no setup.
 
+use std::future::{Ready, ready};
 use std::path::Path;
 use std::time::Duration;
 
 use sqlx::migrate::MigrateError;
 use sqlx::sqlite::{SqliteConnectOptions, SqliteJournalMode, SqlitePoolOptions, SqliteSynchronous};
-use sqlx::{Sqlite, SqlitePool};
+use sqlx::{QueryBuilder, Sqlite, SqliteConnection, SqlitePool};
 
 pub use sql::SqlStore as SqliteStore;
 
 use super::StoreError;
 use super::contents::{Adjustment, Contents};
 use super::migrations::{SQLITE, migrator};
+use super::value::Value;
 use crate::reserve::Room;
 
 type Db = Sqlite;
@@ -22,6 +24,9 @@ const BEGIN: &str = "BEGIN IMMEDIATE";
 
 /// Begins a read transaction. With the write-ahead log, all its queries see the same snapshot as the first query.
 const BEGIN_READING: &str = "BEGIN";
+
+/// Without statistics, which the store never gathers, SQLite's planner always follows the indexes.
+const BEGIN_BY_INDEX: &str = BEGIN_READING;
 
 /// The error code `SQLITE_BUSY`. It means that another process is writing, and so is the leader.
 const LOCKED: &str = "5";
@@ -35,6 +40,59 @@ macro_rules! now_ms {
     () => {
         "CAST(unixepoch('subsec') * 1000 AS INTEGER)"
     };
+}
+
+/// The condition that a value is in a [`list`], which is bound to this parameter.
+macro_rules! in_list {
+    ($parameter:literal) => {
+        concat!(" IN (SELECT value FROM json_each(", $parameter, "))")
+    };
+}
+
+/// A [`list`] that is bound to this parameter, as a table with the column `value`.
+macro_rules! table_of_list {
+    ($parameter:literal) => {
+        concat!("json_each(", $parameter, ")")
+    };
+}
+
+/// Binds any number of keys as one parameter, for `in_list!`.
+fn list<T: serde::Serialize>(keys: impl IntoIterator<Item = T>) -> String {
+    super::to_json(&Vec::from_iter(keys))
+}
+
+/// The most rows in one statement, which may have 32,766 bound values.
+const ROWS_MAX: usize = 500;
+
+/// Statements with at most this many rows, as for a single event, stay prepared. The frequently used ones then fit into
+/// a connection's cache of 100 statements.
+const ROWS_PREPARED: usize = 8;
+
+/// Inserts many rows with few statements, because each statement is a round trip to the database's thread. `head` names
+/// the table and its columns, and `tail` handles conflicts.
+async fn insert<const COLUMNS: usize>(
+    to: &mut SqliteConnection,
+    head: &'static str,
+    tail: &'static str,
+    rows: Vec<[Value; COLUMNS]>,
+) -> Result<(), StoreError> {
+    let mut rows = rows.into_iter();
+    while rows.len() > 0 {
+        let is_prepared = rows.len() <= ROWS_PREPARED;
+        let mut query = QueryBuilder::<Db>::new(head);
+        query.push(" ").push_values(rows.by_ref().take(ROWS_MAX), |mut values, row| {
+            for value in row {
+                match value {
+                    Value::Number(number) => values.push_bind(number),
+                    Value::Text(text) => values.push_bind(text),
+                    Value::Bytes(bytes) => values.push_bind(bytes),
+                    Value::Flag(flag) => values.push_bind(flag),
+                };
+            }
+        });
+        query.push(" ").push(tail).build().persistent(is_prepared).execute(&mut *to).await?;
+    }
+    Ok(())
 }
 
 // The module `sql` is declared this far down, because a macro like `now_ms!` only exists below its definition.
@@ -92,7 +150,7 @@ impl SqliteStore {
         let writer = pool(WRITERS).connect_with(options.clone()).await?;
         migrate(&writer).await?;
         let readers = pool(READERS).connect_lazy_with(options.read_only(true));
-        Ok(Self { writer, readers })
+        Ok(Self { writer, readers, is_migrated: true })
     }
 
     /// Opens an existing file only to read. Connects with the first query.
@@ -102,7 +160,7 @@ impl SqliteStore {
         }
         let options = SqliteConnectOptions::new().filename(file).read_only(true).busy_timeout(BUSY_TIMEOUT);
         let readers = pool(READERS).connect_lazy_with(options);
-        Ok(Self { writer: readers.clone(), readers })
+        Ok(Self { writer: readers.clone(), readers, is_migrated: false })
     }
 
     /// Copies a consistent snapshot of all tables to a new file. This works for any schema version, and other processes
@@ -125,6 +183,11 @@ impl SqliteStore {
         store.writer.close().await;
         Ok(contents)
     }
+}
+
+/// All coordinators of a file run on one host, from one installation.
+fn has_older_coordinator(_: &SqlitePool) -> Ready<Result<bool, StoreError>> {
+    ready(Ok(false))
 }
 
 /// The options of a connection pool. Connections are not tested before use: a connection to a file cannot be lost, and

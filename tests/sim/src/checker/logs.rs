@@ -70,9 +70,13 @@ impl Checker<'_> {
     fn stored_segments(&self, run: RunId, key: Key) -> Result<Vec<Segment>, StoreError> {
         let selection = Selection { run, execution: Some(key.0), attempt: Some(key.1) };
         let mut segments = Vec::new();
-        for row in self.tables.log_rows(&selection, 0, u32::MAX)? {
-            if let StoredContent::Open(packed) = row.content {
-                segments.extend(unpack(&packed)?);
+        for row in self.tables.log_rows(&selection, 0, u32::MAX) {
+            match row.content {
+                StoredContent::Open(packed) => segments.extend(unpack(&packed)?),
+                StoredContent::Sealed(chunk) if chunk.first_line == row.first_line => {
+                    segments.extend(unpack(&self.tables.small_chunk(&chunk).unwrap_or_default())?);
+                }
+                StoredContent::Sealed(_) | StoredContent::Gap(_) | StoredContent::LeftOut => {}
             }
         }
         Ok(segments)

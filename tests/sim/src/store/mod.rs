@@ -3,10 +3,12 @@
 //!
 //! Several processes can use it. It has a clock of its own (P21).
 
+mod cleanup;
+mod logs;
 mod results;
 mod tables;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,15 +21,21 @@ use longshore_protocol::event::AttemptId;
 use longshore_protocol::process::simulated::Process;
 use longshore_protocol::secret::Sealed;
 use longshore_protocol::{Attempt, Epoch, ExecutionId, RunId, StepName};
+use longshore_protocol::{BlobHash, SnapshotId, WorkerId};
+use longshore_storage::store::Journals;
 use longshore_storage::store::batch::{Batch, OutboxAbout, OutboxRow};
+use longshore_storage::store::chunks::ChunkPlace;
+use longshore_storage::store::cleanup::{Age, Expired, ExpiredRun, Expiry, Reference, UnrecordedRun};
 use longshore_storage::store::documents::{Document, DocumentRange, Kind};
 use longshore_storage::store::epoch::LAPSE_MS;
-use longshore_storage::store::log_rows::{RowPlace, Selection, StoredRow};
+use longshore_storage::store::log_rows::{RowPlace, Selection, StoredRow, UnsealedRows};
 use longshore_storage::store::recover::{Counters, JournalRow, OpenLog};
 use longshore_storage::store::results::ResultQuery;
 use longshore_storage::store::row_journal::{RowJournal, StoredResult};
 use longshore_storage::store::runs::{Changed, RunFilter, RunState, Submitted};
-use longshore_storage::store::{Answer, Store, StoreError};
+use longshore_storage::store::workers::WorkerEntries;
+use longshore_storage::store::{Answer, ReaderConnections, Store, StoreError};
+use longshore_wire::retention::KeptSnapshot;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
@@ -185,8 +193,8 @@ impl Store for SimStore {
         .boxed()
     }
 
-    fn is_known(&self, run: RunId) -> Answer<'_, bool> {
-        self.read(move |tables| Ok(tables.runs.contains_key(&run)))
+    fn known_runs<'a>(&'a self, runs: &'a [RunId]) -> Answer<'a, BTreeSet<RunId>> {
+        self.read(move |tables| Ok(runs.iter().copied().filter(|run| tables.runs.contains_key(run)).collect()))
     }
 
     fn entries_to_replay(&self) -> Answer<'_, Vec<JournalRow>> {
@@ -216,11 +224,11 @@ impl Store for SimStore {
     }
 
     fn open_logs(&self) -> Answer<'_, Vec<OpenLog>> {
-        self.read(Tables::open_logs)
+        self.read(|tables| Ok(tables.open_logs()))
     }
 
-    fn open_rows<'a>(&'a self, claim: &'a AttemptId, from: u64, before: u64) -> Answer<'a, Vec<Vec<u8>>> {
-        self.read(move |tables| Ok(tables.open_rows(claim, from, before)))
+    fn unsealed_rows<'a>(&'a self, logs: &'a [AttemptId]) -> Answer<'a, BTreeMap<AttemptId, UnsealedRows>> {
+        self.read(move |tables| Ok(logs.iter().map(|log| (log.clone(), tables.unsealed_rows(log))).collect()))
     }
 
     fn list_runs<'a>(&'a self, filter: &'a RunFilter, limit: u32) -> Answer<'a, Vec<RunSummary>> {
@@ -258,7 +266,7 @@ impl Store for SimStore {
     }
 
     fn log_rows<'a>(&'a self, of: &'a Selection, from: u64, limit: u32) -> Answer<'a, Vec<StoredRow>> {
-        self.read(move |tables| tables.log_rows(of, from, limit))
+        self.read(move |tables| Ok(tables.log_rows(of, from, limit)))
     }
 
     fn row_of_line(&self, execution: ExecutionId, attempt: Attempt, line: u64) -> Answer<'_, Option<RowPlace>> {
@@ -269,19 +277,8 @@ impl Store for SimStore {
         self.read(move |tables| Ok(tables.rows_before(of, before, limit)))
     }
 
-    fn is_mixed<'a>(
-        &'a self,
-        of: &'a Selection,
-        execution: ExecutionId,
-        attempt: Attempt,
-        after: u64,
-        before: u64,
-    ) -> Answer<'a, bool> {
-        self.read(move |tables| Ok(tables.is_mixed(of, execution, attempt, after, before)))
-    }
-
-    fn chunks(&self, execution: ExecutionId, attempt: Attempt) -> Answer<'_, Vec<(u64, u64)>> {
-        self.read(move |tables| Ok(tables.chunks_of(execution, attempt)))
+    fn small_chunks<'a>(&'a self, chunks: &'a [ChunkPlace]) -> Answer<'a, BTreeMap<ChunkPlace, Vec<u8>>> {
+        self.read(move |tables| Ok(chunks.iter().filter_map(|it| Some((*it, tables.small_chunk(it)?))).collect()))
     }
 
     fn entries_of(&self, run: RunId) -> Answer<'_, Vec<Entry>> {
@@ -293,13 +290,6 @@ impl Store for SimStore {
 
     fn cache_records<'a>(&'a self, keys: &'a [CacheKey]) -> Answer<'a, Vec<CacheRecord>> {
         self.read(move |tables| Ok(keys.iter().filter_map(|key| tables.cache.get(key).cloned()).collect()))
-    }
-
-    fn pushed_records<'a>(&'a self, after: Option<&'a CacheKey>, limit: u32) -> Answer<'a, Vec<CacheRecord>> {
-        self.read(move |tables| {
-            let pushed = tables.cache.values().filter(|record| record.pushed.is_some() && Some(&record.key) > after);
-            Ok(pushed.take(limit as usize).cloned().collect())
-        })
     }
 
     fn result<'a>(&'a self, run: RunId, step: &'a StepName, id: RowId) -> Answer<'a, Option<StoredResult>> {
@@ -347,8 +337,11 @@ impl Store for SimStore {
         self.read(move |tables| Ok(tables.documents.get(&(kind, id.to_owned())).map(|found| found.json.clone())))
     }
 
-    fn document_for_writer<'a>(&'a self, kind: Kind, id: &'a str) -> Answer<'a, Option<String>> {
-        self.document(kind, id)
+    fn documents_for_writer<'a>(&'a self, kind: Kind, ids: &'a [String]) -> Answer<'a, BTreeMap<String, String>> {
+        self.read(move |tables| {
+            let found = |id: &String| Some((id.clone(), tables.documents.get(&(kind, id.clone()))?.json.clone()));
+            Ok(ids.iter().filter_map(found).collect())
+        })
     }
 
     fn documents<'a>(&'a self, range: DocumentRange<'a>) -> Answer<'a, Vec<String>> {
@@ -364,8 +357,79 @@ impl Store for SimStore {
         self.read(move |tables| Ok(tables.pins.iter().copied().collect()))
     }
 
-    fn run_bytes(&self, run: RunId) -> Answer<'_, u64> {
-        self.read(move |tables| Ok(tables.run_bytes(run)))
+    fn pinned_runs(&self) -> Answer<'_, Vec<RunSummary>> {
+        self.read(|tables| {
+            let all = tables.list_runs(&RunFilter::default(), u32::MAX);
+            Ok(all.into_iter().filter(|run| tables.pins.contains(&run.run)).collect())
+        })
+    }
+
+    fn entries_of_workers<'a>(&'a self, wanted: &'a WorkerEntries) -> Answer<'a, Vec<JournalRow>> {
+        self.read(move |tables| Ok(tables.entries_of_workers(wanted)))
+    }
+
+    fn workers_for_writer<'a>(&'a self, workers: &'a BTreeSet<WorkerId>) -> Answer<'a, Vec<JournalRow>> {
+        self.read(move |tables| Ok(tables.entries_of_workers(&WorkerEntries::current(workers.clone()))))
+    }
+
+    fn lost_workers(&self, by_ms: Millis, limit: u32) -> Answer<'_, Vec<WorkerId>> {
+        self.read(move |tables| Ok(tables.lost_workers(by_ms, limit)))
+    }
+
+    fn sizes_of_runs<'a>(&'a self, runs: &'a [RunId]) -> Answer<'a, BTreeMap<RunId, u64>> {
+        self.read(move |tables| Ok(runs.iter().map(|run| (*run, tables.run_bytes(*run))).collect()))
+    }
+
+    fn journals<'a>(&'a self, runs: &'a [RunId]) -> Answer<'a, Journals> {
+        self.read(move |tables| Ok(tables.journals(runs)))
+    }
+
+    fn unrecorded_runs(&self, only_done: bool, after: Option<RunId>, limit: u32) -> Answer<'_, Vec<UnrecordedRun>> {
+        self.read(move |tables| Ok(tables.unrecorded_runs(only_done, after, limit)))
+    }
+
+    fn expired_runs<'a>(
+        &'a self,
+        expiry: &'a Expiry,
+        which: Expired,
+        after: Age,
+        limit: u32,
+    ) -> Answer<'a, Vec<ExpiredRun>> {
+        self.read(move |tables| Ok(tables.expired_runs(expiry, which, after, limit)))
+    }
+
+    fn counted_bytes<'a>(&'a self, expiry: &'a Expiry) -> Answer<'a, u64> {
+        self.read(move |tables| Ok(tables.counted_bytes(expiry)))
+    }
+
+    fn unmeasured_blobs(&self, limit: u32) -> Answer<'_, Vec<BlobHash>> {
+        self.read(move |tables| Ok(tables.unmeasured_blobs(limit)))
+    }
+
+    fn deleted_runs(&self, after: Option<RunId>, limit: u32) -> Answer<'_, Vec<RunId>> {
+        self.read(move |tables| Ok(tables.deleted_runs(after, limit)))
+    }
+
+    fn references_of<'a>(
+        &'a self,
+        runs: &'a [RunId],
+        expiry: &'a Expiry,
+        after: Option<&'a Reference>,
+        limit: u32,
+    ) -> Answer<'a, Vec<Reference>> {
+        self.read(move |tables| Ok(tables.references_of(runs, expiry, after, limit)))
+    }
+
+    fn referenced_blobs<'a>(&'a self, blobs: &'a [BlobHash]) -> Answer<'a, BTreeSet<BlobHash>> {
+        self.read(move |tables| Ok(tables.referenced_blobs().into_iter().filter(|blob| blobs.contains(blob)).collect()))
+    }
+
+    fn keepers<'a>(
+        &'a self,
+        snapshots: &'a [SnapshotId],
+        tenant: Option<&'a str>,
+    ) -> Answer<'a, BTreeMap<SnapshotId, (Millis, KeptSnapshot)>> {
+        self.read(move |tables| Ok(tables.keepers(snapshots, tenant)))
     }
 
     fn outbox_rows(&self) -> Answer<'_, u64> {
@@ -378,6 +442,10 @@ impl Store for SimStore {
 
     fn epoch(&self) -> Answer<'_, Epoch> {
         self.read(|tables| Ok(Epoch(tables.epoch)))
+    }
+
+    fn probe_readers(&self) -> BoxFuture<'_, ReaderConnections> {
+        std::future::ready(ReaderConnections::default()).boxed()
     }
 
     fn close(&self) -> BoxFuture<'_, ()> {

@@ -1,30 +1,23 @@
 //! Reads log lines in the order in which they were stored. The lines of all logs of a run are interleaved in that
 //! order.
 
+mod ahead;
 mod counted;
 mod lines;
 mod parts;
 
-use std::collections::VecDeque;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use longshore_protocol::{Attempt, ExecutionId, StepName};
+use longshore_protocol::{Attempt, ExecutionId};
 
-use self::counted::CountedRuns;
-use super::chunks::{ChunkError, ChunkFiles};
+use self::ahead::Ahead;
+use super::chunks::ChunkFiles;
 use crate::store::log_rows::Selection;
 use crate::store::{Store, StoreError};
 
-/// How many rows are read for one page. With up to 256 KiB each, a reader holds a few MiB.
-const PAGE_ROWS: u32 = 16;
-
 /// How many database rows are read at a time when searching for a log's last lines. The rows' content is not read.
 const TAIL_ROWS: u32 = 256;
-
-/// How many unpacked chunks a reader caches, because the lines of a run's logs are interleaved. Any other chunk is
-/// unpacked again, which takes a few milliseconds.
-const CHUNKS_CACHED: usize = 8;
 
 /// A position in a run's log stream, which is sent as the id of an SSE event. The client has received all lines up to
 /// this position.
@@ -55,25 +48,13 @@ pub struct LogReader {
     files: ChunkFiles,
     selection: Selection,
     position: Position,
-    chunks: VecDeque<(ChunkKey, Arc<CountedRuns>)>,
-    index: Option<ChunkIndex>,
-}
-
-/// The log of a chunk, and the number of its first line.
-type ChunkKey = (ExecutionId, Attempt, u64);
-
-/// Where the chunks of one log begin.
-#[derive(Debug)]
-struct ChunkIndex {
-    log: (ExecutionId, Attempt),
-    /// First line and number of lines of each chunk.
-    chunks: Vec<(u64, u64)>,
+    ahead: Ahead,
 }
 
 impl LogReader {
     /// Reads from the beginning.
     pub fn new(store: Arc<dyn Store>, files: ChunkFiles, selection: Selection) -> Self {
-        Self { store, files, selection, position: Position::default(), chunks: VecDeque::new(), index: None }
+        Self { store, files, selection, position: Position::default(), ahead: Ahead::default() }
     }
 
     /// How far the reader has read.
@@ -90,6 +71,9 @@ impl LogReader {
 
     /// Moves the reader, so that it continues after `position`.
     pub fn seek(&mut self, position: Position) {
+        if position < self.position {
+            self.ahead.rows.clear();
+        }
         self.position = position;
     }
 
@@ -128,42 +112,4 @@ impl LogReader {
             }
         }
     }
-
-    /// Returns the output in the chunk that begins with this line. A missing or damaged chunk is treated as empty,
-    /// because retrying would not help.
-    async fn chunk(
-        &mut self,
-        execution: ExecutionId,
-        attempt: Attempt,
-        first_line: u64,
-    ) -> Result<Arc<CountedRuns>, ChunkError> {
-        let key = (execution, attempt, first_line);
-        if let Some((_, runs)) = self.chunks.iter().find(|(kept, _)| *kept == key) {
-            return Ok(Arc::clone(runs));
-        }
-        let runs = match self.files.open(self.selection.run, execution, attempt, first_line).await {
-            Err(error @ ChunkError::Lost { .. }) => {
-                log_lost_chunk(&error);
-                Vec::new()
-            }
-            opened => opened?,
-        };
-        let runs = Arc::new(CountedRuns::new(runs));
-        if self.chunks.len() == CHUNKS_CACHED {
-            self.chunks.pop_front();
-        }
-        self.chunks.push_back((key, Arc::clone(&runs)));
-        Ok(runs)
-    }
-}
-
-fn log_lost_chunk(error: &ChunkError) {
-    tracing::error!(%error, "lines of a log are lost");
-}
-
-/// The step name and attempt by which clients identify a log.
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct LogName<'a> {
-    step: &'a StepName,
-    attempt: Attempt,
 }

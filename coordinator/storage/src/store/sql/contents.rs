@@ -16,6 +16,9 @@ macro_rules! credentials {
 impl SqlStore {
     /// Whether the migration of this name was applied. A store that is only read keeps the schema of its own version.
     pub(super) async fn has_migration(&self, name: &'static str) -> Result<bool, StoreError> {
+        if self.is_migrated {
+            return Ok(true);
+        }
         let query = sqlx::query_scalar("SELECT COUNT(*) FROM _sqlx_migrations WHERE description = $1");
         let count: i64 = query.bind(name).fetch_one(&self.readers).await?;
         Ok(count > 0)

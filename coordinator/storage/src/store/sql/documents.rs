@@ -1,12 +1,14 @@
 //! Reads and writes documents, such as tokens, sessions and webhooks.
 
+use std::collections::BTreeMap;
+
 use sqlx::Pool;
 
-use super::super::Db;
-use super::insert::insert;
+use super::super::{Db, insert, list};
 use super::{Connection, SqlStore};
 use crate::store::batch::Batch;
 use crate::store::documents::{DocumentRange, Kind};
+use crate::store::value::row;
 use crate::store::{StoreError, sql};
 
 /// Deletes a limited number of expired documents, so that the transaction stays short (P21). Deletion still keeps up,
@@ -19,36 +21,33 @@ pub(super) async fn write(batch: &Batch, to: &mut Connection) -> Result<(), Stor
         sqlx::query(DELETE_EXPIRED).bind(sql(now)).execute(&mut *to).await?;
     }
     let mut set = Vec::new();
+    let mut removed: BTreeMap<Kind, Vec<&str>> = BTreeMap::new();
     for ((kind, id), document) in &batch.documents {
-        if let Some(document) = document {
-            set.push((kind, id, document));
-        } else {
-            let delete = sqlx::query("DELETE FROM documents WHERE kind = $1 AND id = $2");
-            delete.bind(kind.word()).bind(id).execute(&mut *to).await?;
+        match document {
+            Some(document) => set.push(row![kind.word(), &**id, document.expires_at_ms.map(sql), &*document.json]),
+            None => removed.entry(*kind).or_default().push(id),
         }
     }
-    insert(
-        to,
-        "INSERT INTO documents (kind, id, expires_at_ms, json) ",
-        " ON CONFLICT (kind, id) DO UPDATE SET expires_at_ms = excluded.expires_at_ms, json = excluded.json",
-        &set,
-        |mut values, (kind, id, document)| {
-            values.push_bind(kind.word()).push_bind((*id).clone());
-            values.push_bind(document.expires_at_ms.map(sql)).push_bind(document.json.clone());
-        },
-    )
-    .await
+    for (kind, ids) in removed {
+        let delete = sqlx::query(concat!("DELETE FROM documents WHERE kind = $1 AND id", in_list!("$2")));
+        delete.bind(kind.word()).bind(list(ids)).execute(&mut *to).await?;
+    }
+    let tail = "ON CONFLICT (kind, id) DO UPDATE SET expires_at_ms = excluded.expires_at_ms, json = excluded.json";
+    insert(to, "INSERT INTO documents (kind, id, expires_at_ms, json)", tail, set).await
 }
 
-pub(super) async fn one(pool: &Pool<Db>, kind: Kind, id: &str) -> Result<Option<String>, StoreError> {
-    if id.contains('\0') {
-        return Ok(None); // Postgres rejects text that contains a NUL
-    }
-    let query = sqlx::query_scalar("SELECT json FROM documents WHERE kind = $1 AND id = $2");
-    Ok(query.bind(kind.word()).bind(id).fetch_optional(pool).await?)
+pub(super) async fn by_id(pool: &Pool<Db>, kind: Kind, ids: &[String]) -> Result<BTreeMap<String, String>, StoreError> {
+    let ids = ids.iter().map(String::as_str).filter(|id| !id.contains('\0')); // Postgres rejects text that contains a NUL
+    let query = sqlx::query_as(concat!("SELECT id, json FROM documents WHERE kind = $1 AND id", in_list!("$2")));
+    let query = query.bind(kind.word()).bind(list(ids));
+    Ok(query.fetch_all(pool).await?.into_iter().collect())
 }
 
 impl SqlStore {
+    pub(super) async fn document(&self, kind: Kind, id: &str) -> Result<Option<String>, StoreError> {
+        Ok(by_id(&self.readers, kind, &[id.to_owned()]).await?.into_values().next())
+    }
+
     pub(super) async fn documents(&self, range: DocumentRange<'_>) -> Result<Vec<String>, StoreError> {
         let (after, before) = range.bounds();
         if after.contains('\0') {

@@ -1,26 +1,37 @@
 //! The store in SQL: the same statements for every database.
 //!
 //! This folder is compiled once for each database. The parent module says what differs: the database (`Db`), how
-//! writing and reading transactions begin (`BEGIN`, `BEGIN_READING`), its clock (`now_ms!`), its error code for a
-//! locked row (`LOCKED`), and how long to wait (`WRITE_MAX`, `READ_MAX`). The statements use only what both understand:
-//! `$1`, `ON CONFLICT` and 64-bit numbers. Generic code would need a page of bounds on each function
-//! (`docs/internals/decisions/store.md`).
+//! writing and reading transactions begin (`BEGIN`, `BEGIN_READING`, `BEGIN_BY_INDEX`), its clock (`now_ms!`), its error code for a
+//! locked row (`LOCKED`), how long to wait (`WRITE_MAX`, `READ_MAX`), and how one statement gets many rows (`insert`) or
+//! many keys (`list`, `in_list!`, `table_of_list!`). The statements use only what both understand: `$1`, `ON CONFLICT` and 64-bit numbers.
+//! Generic code would need a page of bounds on each function (`docs/internals/decisions/store.md`).
+
+/// The condition that a row of `runs` is [unrecorded](crate::store::cleanup), exactly as its partial indexes have it.
+macro_rules! unrecorded {
+    () => {
+        "CAST(recorded <> change AS INTEGER) = 1"
+    };
+}
 
 mod cache;
 mod contents;
 mod documents;
 mod epoch;
-mod insert;
+mod expiry;
 mod log_rows;
+mod logs;
 mod recover;
+mod references;
 mod result_rows;
 mod results;
 mod retention;
+mod run_list;
 mod runs;
 mod secrets;
+mod workers;
 mod write;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use longshore_core::journal::{CacheKey, CacheRecord, Entry, Millis};
@@ -28,21 +39,28 @@ use longshore_core::view::{RowView, RunSummary, StepView};
 use longshore_pipeline::RowId;
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::secret::Sealed;
-use longshore_protocol::{Attempt, Epoch, ExecutionId, RunId, StepName};
-use sqlx::{Database, Pool, Transaction};
+use longshore_protocol::{Attempt, BlobHash, Epoch, ExecutionId, RunId, SnapshotId, StepName, WorkerId};
+use longshore_wire::retention::KeptSnapshot;
+use sqlx::query::QueryAs;
+use sqlx::{Database, FromRow, Pool, Transaction};
 
-use super::{BEGIN_READING, Db, READ_MAX, WRITE_MAX};
+use super::{BEGIN_BY_INDEX, BEGIN_READING, Db, READ_MAX, WRITE_MAX};
 use crate::store::batch::{Batch, OutboxRow};
+use crate::store::chunks::ChunkPlace;
+use crate::store::cleanup::{Age, Expired, ExpiredRun, Expiry, Reference, UnrecordedRun};
 use crate::store::documents::{DocumentRange, Kind};
-use crate::store::log_rows::{RowPlace, Selection, StoredRow};
+use crate::store::log_rows::{RowPlace, Selection, StoredRow, UnsealedRows};
 use crate::store::recover::{Counters, JournalRow, OpenLog};
 use crate::store::results::ResultQuery;
 use crate::store::row_journal::{RowJournal, StoredResult};
 use crate::store::runs::{Changed, RunFilter, RunState, Submitted};
-use crate::store::{Answer, Store, StoreError};
+use crate::store::workers::WorkerEntries;
+use crate::store::{Answer, Journals, ReaderConnections, Store, StoreError};
+
+/// The migration that adds the index of references, the tables of workers, and the indexes for lists of runs.
+const LONG_HISTORY: &str = "long history";
 
 type Connection = <Db as Database>::Connection;
-type Row = <Db as Database>::Row;
 
 /// A database. Clones share its connections.
 #[derive(Clone, Debug)]
@@ -51,12 +69,33 @@ pub struct SqlStore {
     pub(super) writer: Pool<Db>,
     /// The connections for all other reads.
     pub(super) readers: Pool<Db>,
+    /// Whether this process has migrated the tables. If not, they may have the schema of an older version.
+    pub(super) is_migrated: bool,
 }
 
 impl SqlStore {
     /// Begins a transaction in which all reads see the same snapshot.
     async fn reading(&self) -> Result<Transaction<'static, Db>, StoreError> {
         Ok(self.readers.begin_with(BEGIN_READING).await?)
+    }
+
+    /// Like [`reading`](Self::reading), for queries that must not read whole tables.
+    async fn reading_by_index(&self) -> Result<Transaction<'static, Db>, StoreError> {
+        Ok(self.readers.begin_with(BEGIN_BY_INDEX).await?)
+    }
+
+    /// Runs one query that must not read whole tables.
+    async fn fetch_by_index<T>(
+        &self,
+        query: QueryAs<'_, Db, T, <Db as Database>::Arguments>,
+    ) -> Result<Vec<T>, StoreError>
+    where
+        T: Send + Unpin + for<'r> FromRow<'r, <Db as Database>::Row>,
+    {
+        let mut reading = self.reading_by_index().await?;
+        let rows = query.fetch_all(&mut *reading).await?;
+        reading.commit().await?;
+        Ok(rows)
     }
 }
 
@@ -87,8 +126,8 @@ impl Store for SqlStore {
         within(WRITE_MAX, self.save(epoch, batch))
     }
 
-    fn is_known(&self, run: RunId) -> Answer<'_, bool> {
-        within(WRITE_MAX, self.is_known(run))
+    fn known_runs<'a>(&'a self, runs: &'a [RunId]) -> Answer<'a, BTreeSet<RunId>> {
+        within(WRITE_MAX, self.known_runs(runs))
     }
 
     fn entries_to_replay(&self) -> Answer<'_, Vec<JournalRow>> {
@@ -119,8 +158,8 @@ impl Store for SqlStore {
         within(READ_MAX, self.open_logs())
     }
 
-    fn open_rows<'a>(&'a self, claim: &'a AttemptId, from: u64, before: u64) -> Answer<'a, Vec<Vec<u8>>> {
-        within(READ_MAX, self.open_rows(claim, from, before))
+    fn unsealed_rows<'a>(&'a self, logs: &'a [AttemptId]) -> Answer<'a, BTreeMap<AttemptId, UnsealedRows>> {
+        within(READ_MAX, self.unsealed_rows(logs))
     }
 
     fn list_runs<'a>(&'a self, filter: &'a RunFilter, limit: u32) -> Answer<'a, Vec<RunSummary>> {
@@ -163,19 +202,8 @@ impl Store for SqlStore {
         within(READ_MAX, self.rows_before(of, before, limit))
     }
 
-    fn is_mixed<'a>(
-        &'a self,
-        of: &'a Selection,
-        execution: ExecutionId,
-        attempt: Attempt,
-        after: u64,
-        before: u64,
-    ) -> Answer<'a, bool> {
-        within(READ_MAX, self.is_mixed(of, execution, attempt, after, before))
-    }
-
-    fn chunks(&self, execution: ExecutionId, attempt: Attempt) -> Answer<'_, Vec<(u64, u64)>> {
-        within(READ_MAX, self.chunks(execution, attempt))
+    fn small_chunks<'a>(&'a self, chunks: &'a [ChunkPlace]) -> Answer<'a, BTreeMap<ChunkPlace, Vec<u8>>> {
+        within(READ_MAX, self.small_chunks(chunks))
     }
 
     fn entries_of(&self, run: RunId) -> Answer<'_, Vec<Entry>> {
@@ -184,10 +212,6 @@ impl Store for SqlStore {
 
     fn cache_records<'a>(&'a self, keys: &'a [CacheKey]) -> Answer<'a, Vec<CacheRecord>> {
         within(WRITE_MAX, self.cache_records(keys))
-    }
-
-    fn pushed_records<'a>(&'a self, after: Option<&'a CacheKey>, limit: u32) -> Answer<'a, Vec<CacheRecord>> {
-        within(READ_MAX, self.pushed_records(after, limit))
     }
 
     fn secret<'a>(&'a self, tenant: &'a str, name: &'a str) -> Answer<'a, Option<Sealed>> {
@@ -203,11 +227,11 @@ impl Store for SqlStore {
     }
 
     fn document<'a>(&'a self, kind: Kind, id: &'a str) -> Answer<'a, Option<String>> {
-        within(READ_MAX, documents::one(&self.readers, kind, id))
+        within(READ_MAX, self.document(kind, id))
     }
 
-    fn document_for_writer<'a>(&'a self, kind: Kind, id: &'a str) -> Answer<'a, Option<String>> {
-        within(WRITE_MAX, documents::one(&self.writer, kind, id))
+    fn documents_for_writer<'a>(&'a self, kind: Kind, ids: &'a [String]) -> Answer<'a, BTreeMap<String, String>> {
+        within(WRITE_MAX, documents::by_id(&self.writer, kind, ids))
     }
 
     fn documents<'a>(&'a self, range: DocumentRange<'a>) -> Answer<'a, Vec<String>> {
@@ -236,8 +260,76 @@ impl Store for SqlStore {
         within(READ_MAX, self.pinned())
     }
 
-    fn run_bytes(&self, run: RunId) -> Answer<'_, u64> {
-        within(READ_MAX, self.run_bytes(run))
+    fn pinned_runs(&self) -> Answer<'_, Vec<RunSummary>> {
+        within(READ_MAX, self.pinned_runs())
+    }
+
+    fn entries_of_workers<'a>(&'a self, wanted: &'a WorkerEntries) -> Answer<'a, Vec<JournalRow>> {
+        within(READ_MAX, self.entries_of_workers(wanted))
+    }
+
+    fn workers_for_writer<'a>(&'a self, workers: &'a BTreeSet<WorkerId>) -> Answer<'a, Vec<JournalRow>> {
+        within(WRITE_MAX, self.workers_for_writer(workers))
+    }
+
+    fn lost_workers(&self, by_ms: Millis, limit: u32) -> Answer<'_, Vec<WorkerId>> {
+        within(READ_MAX, self.lost_workers(by_ms, limit))
+    }
+
+    fn sizes_of_runs<'a>(&'a self, runs: &'a [RunId]) -> Answer<'a, BTreeMap<RunId, u64>> {
+        within(READ_MAX, self.sizes_of_runs(runs))
+    }
+
+    fn journals<'a>(&'a self, runs: &'a [RunId]) -> Answer<'a, Journals> {
+        within(READ_MAX, self.journals(runs))
+    }
+
+    fn unrecorded_runs(&self, only_done: bool, after: Option<RunId>, limit: u32) -> Answer<'_, Vec<UnrecordedRun>> {
+        within(READ_MAX, self.unrecorded_runs(only_done, after, limit))
+    }
+
+    fn expired_runs<'a>(
+        &'a self,
+        expiry: &'a Expiry,
+        which: Expired,
+        after: Age,
+        limit: u32,
+    ) -> Answer<'a, Vec<ExpiredRun>> {
+        within(READ_MAX, self.expired_runs(expiry, which, after, limit))
+    }
+
+    fn counted_bytes<'a>(&'a self, expiry: &'a Expiry) -> Answer<'a, u64> {
+        within(READ_MAX, self.counted_bytes(expiry))
+    }
+
+    fn unmeasured_blobs(&self, limit: u32) -> Answer<'_, Vec<BlobHash>> {
+        within(READ_MAX, self.unmeasured_blobs(limit))
+    }
+
+    fn deleted_runs(&self, after: Option<RunId>, limit: u32) -> Answer<'_, Vec<RunId>> {
+        within(READ_MAX, self.deleted_runs(after, limit))
+    }
+
+    fn references_of<'a>(
+        &'a self,
+        runs: &'a [RunId],
+        expiry: &'a Expiry,
+        after: Option<&'a Reference>,
+        limit: u32,
+    ) -> Answer<'a, Vec<Reference>> {
+        within(READ_MAX, self.references_of(runs, expiry, after, limit))
+    }
+
+    fn referenced_blobs<'a>(&'a self, blobs: &'a [BlobHash]) -> Answer<'a, BTreeSet<BlobHash>> {
+        within(READ_MAX, self.referenced_blobs(blobs))
+    }
+
+    fn keepers<'a>(
+        &'a self,
+        snapshots: &'a [SnapshotId],
+        tenant: Option<&'a str>,
+    ) -> Answer<'a, BTreeMap<SnapshotId, (Millis, KeptSnapshot)>> {
+        within(READ_MAX, self.keepers(snapshots, tenant))
     }
 
     fn outbox_rows(&self) -> Answer<'_, u64> {
@@ -250,6 +342,15 @@ impl Store for SqlStore {
 
     fn epoch(&self) -> Answer<'_, Epoch> {
         within(WRITE_MAX, self.epoch())
+    }
+
+    fn probe_readers(&self) -> futures_util::future::BoxFuture<'_, ReaderConnections> {
+        Box::pin(async {
+            let busy = self.readers.size().saturating_sub(self.readers.num_idle().try_into().unwrap_or(u32::MAX));
+            // The caller measures the wait. A failure shows in that time, and in the reads that fail too.
+            drop(self.readers.acquire().await);
+            ReaderConnections { busy, free: self.readers.options().get_max_connections().saturating_sub(busy) }
+        })
     }
 
     fn close(&self) -> futures_util::future::BoxFuture<'_, ()> {

@@ -5,28 +5,36 @@ use longshore_core::view::StepView;
 use longshore_pipeline::RowId;
 use longshore_protocol::{RunId, StepName};
 
-use super::insert::insert;
+use super::super::insert;
 use super::{Connection, SqlStore};
-use crate::store::batch::Batch;
+use crate::store::batch::{Batch, ResultRow};
 use crate::store::row_journal::{RowJournal, StoredResult};
+use crate::store::value::row;
 use crate::store::{StoreError, count, from_json, sql, to_json};
 
 pub(super) async fn write(batch: &Batch, to: &mut Connection) -> Result<(), StoreError> {
-    insert(
-        to,
-        "INSERT INTO results (run, step, number, repeat, key, verdict, exec_ms, view, journal, keeps) ",
-        " ON CONFLICT (run, step, number, repeat) DO UPDATE SET verdict = excluded.verdict, \
-         exec_ms = excluded.exec_ms, view = excluded.view, journal = excluded.journal, keeps = excluded.keeps",
-        &batch.results,
-        |mut values, row| {
-            let view = &row.view;
-            values.push_bind(row.run.to_string()).push_bind(view.of.as_str());
-            values.push_bind(sql(view.id.number)).push_bind(i64::from(view.id.repeat)).push_bind(view.key.clone());
-            values.push_bind(view.verdict.map_or("open", Verdict::word)).push_bind(view.exec_ms().map_or(-1, sql));
-            values.push_bind(to_json(view)).push_bind(row.journal.clone().map(|it| it.0)).push_bind(row.keeps);
-        },
-    )
-    .await
+    let rows = batch.results.iter().map(|ResultRow { run, view, journal, keeps }| {
+        let RowId { number, repeat } = view.id;
+        let verdict = view.verdict.map_or("open", Verdict::word);
+        let exec_ms = view.exec_ms().map_or(-1, sql);
+        let journal = journal.clone().map(|it| it.0);
+        row![
+            run.to_string(),
+            view.of.as_str(),
+            number,
+            repeat,
+            &*view.key,
+            verdict,
+            exec_ms,
+            to_json(view),
+            journal,
+            *keeps
+        ]
+    });
+    let head = "INSERT INTO results (run, step, number, repeat, key, verdict, exec_ms, view, journal, keeps)";
+    let tail = "ON CONFLICT (run, step, number, repeat) DO UPDATE SET verdict = excluded.verdict, \
+                exec_ms = excluded.exec_ms, view = excluded.view, journal = excluded.journal, keeps = excluded.keeps";
+    insert(to, head, tail, rows.collect()).await
 }
 
 fn id_of(number: i64, repeat: i64) -> RowId {
@@ -34,16 +42,6 @@ fn id_of(number: i64, repeat: i64) -> RowId {
 }
 
 impl SqlStore {
-    pub(super) async fn results_bytes(&self, run: RunId) -> Result<u64, StoreError> {
-        if !self.has_migration("results").await? {
-            return Ok(0);
-        }
-        // Ids and indexes take about 400 bytes for each row.
-        let query = "SELECT CAST(COALESCE(SUM(LENGTH(view) + COALESCE(LENGTH(journal), 0) + 400), 0) AS BIGINT) \
-                     FROM results WHERE run = $1";
-        Ok(count(sqlx::query_scalar(query).bind(run.to_string()).fetch_one(&self.readers).await?))
-    }
-
     /// Looks up the step of a data row by a name that may be arbitrary user input.
     pub(super) async fn step_of_row(
         &self,

@@ -1,84 +1,17 @@
-//! The queries that read runs.
+//! The queries that read single runs.
+
+use std::collections::BTreeSet;
 
 use longshore_core::journal::Entry;
 use longshore_core::view::{RunSummary, RunView, StepView};
 use longshore_pipeline::RowId;
 use longshore_protocol::{RunId, StepName};
-use longshore_wire::repositories::labels::RUNNER;
-use longshore_wire::runs::SANDBOX_LABEL;
-use sqlx::QueryBuilder;
 
-use super::super::Db;
 use super::{Connection, SqlStore};
-use crate::store::runs::{Changed, RunFilter, RunState, Submitted};
+use crate::store::runs::{Changed, RunState, Submitted};
 use crate::store::{StoreError, count, from_json, sql};
 
 impl SqlStore {
-    /// Lists runs, newest first. If the filter has no name, state or label, this query also works on files of older
-    /// formats, which are never migrated.
-    pub(super) async fn list_runs(&self, filter: &RunFilter, limit: u32) -> Result<Vec<RunSummary>, StoreError> {
-        let RunFilter { tenant, other_tenants, name, search, state, labels, without, sandboxes, before } = filter;
-        if [tenant, name, search].into_iter().flatten().chain(labels).any(|text| text.contains('\0')) {
-            return Ok(Vec::new()); // Postgres rejects text that contains a NUL
-        }
-        let mut query = QueryBuilder::<Db>::new("SELECT summary FROM runs WHERE TRUE");
-        if let Some(tenant) = tenant {
-            query.push(" AND tenant IN (").push_bind(tenant.clone());
-            for other in other_tenants {
-                query.push(", ").push_bind(other.clone());
-            }
-            query.push(")");
-        }
-        if let Some(name) = name {
-            query.push(" AND name = ").push_bind(name.clone());
-        }
-        if let Some(search) = search {
-            let part =
-                format!("%{}%", search.to_ascii_lowercase().replace('!', "!!").replace('%', "!%").replace('_', "!_"));
-            let like = |query: &mut QueryBuilder<Db>, before: &str, column: &str, start: String| {
-                query.push(format!("{before} lower({column}) LIKE ")).push_bind(start + &part).push(" ESCAPE '!'");
-            };
-            like(&mut query, " AND (", "run", String::new());
-            // Before format 4, only the ids can be searched.
-            if self.has_migration("service").await? {
-                like(&mut query, " OR", "name", String::new());
-                query.push(" OR run IN (SELECT run FROM labels WHERE FALSE");
-                for key in RunFilter::SEARCHED_LABELS {
-                    like(&mut query, " OR", "label", format!("{key}="));
-                }
-                query.push(")");
-            }
-            query.push(")");
-        }
-        if let Some(state) = state {
-            query.push(" AND state = ").push_bind(state.word());
-        }
-        for label in labels {
-            query.push(" AND run IN (SELECT run FROM labels WHERE label = ").push_bind(label.clone()).push(")");
-        }
-        let has = |key: &'static str| {
-            format!("EXISTS (SELECT 1 FROM labels WHERE labels.run = runs.run AND label LIKE '{key}=%')")
-        };
-        if let Some(key) = without {
-            query.push(format!(" AND NOT {}", has(key)));
-        }
-        if let Some(wanted) = sandboxes {
-            let is_sandbox = if self.has_migration("sandbox runs").await? {
-                "sandbox".to_owned()
-            } else {
-                format!("({} AND NOT {})", has(SANDBOX_LABEL), has(RUNNER))
-            };
-            query.push(if *wanted { " AND " } else { " AND NOT " }).push(is_sandbox);
-        }
-        if let Some(before) = before {
-            query.push(" AND (submitted_at_ms, run) < (").push_bind(sql(before.submitted_at_ms));
-            query.push(", ").push_bind(before.run.to_string()).push(")");
-        }
-        query.push(" ORDER BY submitted_at_ms DESC, run DESC LIMIT ").push_bind(i64::from(limit));
-        let rows: Vec<(String,)> = query.build_query_as().fetch_all(&self.readers).await?;
-        rows.iter().map(|(summary,)| from_json("a run", summary)).collect()
-    }
-
     pub(super) async fn run(&self, run: RunId) -> Result<Option<RunState>, StoreError> {
         // Use one transaction, so that the steps are consistent with the summary.
         let mut reading = self.reading().await?;
@@ -118,13 +51,10 @@ impl SqlStore {
         Ok(row.map(|(pipeline_hash, tenant)| Submitted { pipeline_hash, tenant }))
     }
 
-    /// Whether a run exists. The query uses the writer's connections, so that it does not wait for readers.
-    pub(super) async fn is_known(&self, run: RunId) -> Result<bool, StoreError> {
-        let row: Option<(i64,)> = sqlx::query_as("SELECT CAST(1 AS BIGINT) FROM runs WHERE run = $1")
-            .bind(run.to_string())
-            .fetch_optional(&self.writer)
-            .await?;
-        Ok(row.is_some())
+    pub(super) async fn known_runs(&self, runs: &[RunId]) -> Result<BTreeSet<RunId>, StoreError> {
+        let query = sqlx::query_scalar::<_, String>(concat!("SELECT run FROM runs WHERE run", in_list!("$1")));
+        let query = query.bind(super::super::list(runs.iter().map(ToString::to_string)));
+        query.fetch_all(&self.writer).await?.iter().map(|run| crate::store::from_text("a run's id", run)).collect()
     }
 
     pub(super) async fn summary(&self, run: RunId) -> Result<Option<(RunSummary, bool)>, StoreError> {
