@@ -25,6 +25,7 @@ mod page_query;
 mod passes;
 mod pipelines;
 mod policy;
+mod queue;
 mod repeat;
 mod reports;
 mod repositories;
@@ -56,6 +57,7 @@ use longshore_service::Service;
 use metrics_exporter_prometheus::PrometheusHandle;
 
 use self::debug::relay::Sessions;
+use self::logs::LogFollowers;
 use self::state::ApiState;
 
 /// Builds the router with all routes. The state's parts are reference-counted, because each request clones the state
@@ -66,6 +68,7 @@ pub fn router(
     forwarder: Option<Forwarder>,
     metrics: Option<PrometheusHandle>,
 ) -> Router {
+    let followers = Arc::new(LogFollowers::new(forwarder.clone()));
     let mut open = Router::new();
     let mut guarded = Router::new();
     for route in routes::all() {
@@ -88,6 +91,6 @@ pub fn router(
         .layer(from_fn_with_state(Arc::clone(&service), authenticate))
         // Disable axum's default body limit, because each route sets its own.
         .layer(DefaultBodyLimit::disable());
-    let state = ApiState { service, repositories, metrics, sessions: Sessions::default(), followers: Arc::default() };
+    let state = ApiState { service, repositories, metrics, sessions: Sessions::default(), followers };
     guarded.merge(open).route_layer(map_response(origin::protect)).with_state(state)
 }

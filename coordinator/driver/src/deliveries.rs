@@ -1,27 +1,54 @@
-//! Consumes the three queues through which workers send events, heartbeats and output.
+//! Consumes the three queues through which workers send events, heartbeats and output, and decides how much of each
+//! goes into the writer's next batch.
+
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use longshore_protocol::broker::{Broker, BrokerError, Consumer, Delivery};
 use longshore_protocol::topology::Topology;
+use longshore_protocol::wire;
 use longshore_storage::store::epoch::RENEW;
 use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep_until};
 
 use crate::SHARD;
 
-/// The limit of unacknowledged event messages. Each worker has one message in flight, with at most 32 events. A full
-/// batch therefore has about 2,000 events. Saving them takes about 300 ms, which is a tenth of the time after which
+/// The limit of unacknowledged event messages. Each worker has one message in flight, and in a large fleet most of them
+/// hold one event.
+const PREFETCH_EVENTS: u16 = 1_024;
+
+/// About how many events a batch has at most. Saving them takes about 300 ms, which is a tenth of the time after which
 /// leadership expires unless it is renewed (P21).
-const PREFETCH_EVENTS: u16 = 64;
+const EVENTS_MAX: usize = 2_000;
 
 /// The limit of unacknowledged heartbeats: as many as a fleet of a thousand workers sends while an fsync takes 100 ms.
 /// Heartbeats are small, so they need little memory.
 const PREFETCH_HEARTBEATS: u16 = 256;
 
-/// The maximum number of unacknowledged output messages. At 256 KiB per message, they hold 3 MiB. A transaction of that
-/// size takes about 30 ms. During the transaction, the output is in memory three times (as segments, as rows and inside
-/// the database), and another 3 MiB of output arrives. With a limit of 8 MiB, a coordinator on a busy disk used 88 MiB
-/// of memory.
-const PREFETCH_OUTPUT: u16 = 12;
+/// The limit of unacknowledged output messages. Most are small, and many must share a transaction. At 256 KiB each they
+/// would hold 32 MiB, but one worker sends only 8 MiB at a time (P15).
+const PREFETCH_OUTPUT: u16 = 128;
+
+/// About how much output a batch has at most. Its transaction takes about 30 ms, which is the longest that a result can
+/// wait behind output. Meanwhile the output is in memory three times: as segments, as rows and inside the database.
+const OUTPUT_BYTES_MAX: usize = 3 * 1024 * 1024;
+
+/// The same for a batch that somebody is waiting for, because it has events or requests.
+const OUTPUT_BYTES_BESIDE_RESULTS: usize = OUTPUT_BYTES_MAX / 8;
+
+/// Storing the output of one more attempt takes as long as storing this many more bytes.
+const ROW_BYTES: usize = 4 * 1024;
+
+/// How long output stays in its queue after a batch whose output was all gathered. The workers have held such output
+/// for much longer, and a transaction for each of their messages would keep the writer busy.
+const GATHERED_PAUSE: Duration = Duration::from_millis(40);
+
+/// Whether the output that follows a batch is urgent, judging by that batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NextOutput {
+    AtOnce,
+    CanWait,
+}
 
 /// The queue that a message came from, which determines how the message is decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,13 +62,16 @@ pub(crate) enum InboundQueue {
 pub(crate) struct Deliveries {
     connecting: mpsc::Receiver<[Consumer; 3]>,
     consumers: Option<[Consumer; 3]>,
+    /// Whether the last batch took little output, and left none.
+    has_little_output: bool,
+    output_paused_until: Option<Instant>,
 }
 
 impl Deliveries {
     /// Creates a reader that has no consumers yet. The consumers arrive through `connecting` once the broker is
     /// connected. Until then, runs can be submitted and shown.
     pub(crate) fn new(connecting: mpsc::Receiver<[Consumer; 3]>) -> Self {
-        Self { connecting, consumers: None }
+        Self { connecting, consumers: None, has_little_output: true, output_paused_until: None }
     }
 
     /// Returns the next message. Events have the highest priority, then heartbeats, then output. Cancel safe.
@@ -52,32 +82,55 @@ impl Deliveries {
         // If there are still no consumers, this coordinator is about to stop leading. Wait here until the task is
         // cancelled.
         let Some([events, heartbeats, output]) = &mut self.consumers else { return std::future::pending().await };
+        let paused_until = self.output_paused_until;
+        let output = async {
+            if let Some(until) = paused_until {
+                sleep_until(until).await;
+            }
+            output.next().await
+        };
         tokio::select! {
             biased;
             Some(delivery) = events.next() => (InboundQueue::Events, delivery),
             Some(delivery) = heartbeats.next() => (InboundQueue::Heartbeats, delivery),
-            Some(delivery) = output.next() => (InboundQueue::Output, delivery),
+            Some(delivery) = output => (InboundQueue::Output, delivery),
             // All three consumers ended: the broker was closed, and this process is about to end.
             else => std::future::pending().await,
         }
     }
 
-    /// The messages that have already arrived. Takes at most the prefetch limit from each queue, so that none starves
-    /// another.
-    pub(crate) fn ready(&mut self) -> Vec<(InboundQueue, Delivery)> {
+    /// The messages that have already arrived. Takes a limited amount from each queue, so that none starves another.
+    /// `is_awaited` says whether the batch has an event or a request already.
+    pub(crate) fn ready(&mut self, is_awaited: bool) -> Vec<(InboundQueue, Delivery)> {
         let Some([events, heartbeats, output]) = &mut self.consumers else { return Vec::new() };
         let mut ready = Vec::new();
-        for (source, consumer, limit) in [
-            (InboundQueue::Events, events, PREFETCH_EVENTS),
-            (InboundQueue::Heartbeats, heartbeats, PREFETCH_HEARTBEATS),
-            (InboundQueue::Output, output, PREFETCH_OUTPUT),
-        ] {
-            for _ in 0..limit {
-                let Some(Some(delivery)) = consumer.next().now_or_never() else { break };
+        let mut take = |source, consumer: &mut Consumer, limit: usize, cost: fn(&[u8]) -> usize| {
+            let mut taken = 0;
+            while taken < limit
+                && let Some(Some(delivery)) = consumer.next().now_or_never()
+            {
+                taken += cost(&delivery.body);
                 ready.push((source, delivery));
             }
+            taken
+        };
+        let has_events = take(InboundQueue::Events, events, EVENTS_MAX, wire::count) > 0;
+        take(InboundQueue::Heartbeats, heartbeats, PREFETCH_HEARTBEATS.into(), |_| 1);
+        self.output_paused_until.take_if(|until| *until <= Instant::now());
+        if self.output_paused_until.is_none() {
+            let limit = if is_awaited || has_events { OUTPUT_BYTES_BESIDE_RESULTS } else { OUTPUT_BYTES_MAX };
+            let taken = take(InboundQueue::Output, output, limit, |body| body.len() + ROW_BYTES * wire::count(body));
+            let messages = ready.iter().filter(|(source, _)| *source == InboundQueue::Output).count();
+            self.has_little_output = taken < limit && messages < usize::from(PREFETCH_OUTPUT / 2);
         }
         ready
+    }
+
+    /// Lets more output collect before the next batch takes any, unless that output is urgent or plentiful.
+    pub(crate) fn pace_output(&mut self, next: NextOutput) {
+        if next == NextOutput::CanWait && self.has_little_output {
+            self.output_paused_until = Some(Instant::now() + GATHERED_PAUSE);
+        }
     }
 }
 

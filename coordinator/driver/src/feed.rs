@@ -2,24 +2,68 @@
 //! lines, which are not stored.
 
 use std::collections::{BTreeMap, HashMap};
+use std::hash::Hash;
 
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::output::{LineData, Segment};
 use longshore_protocol::process::watch;
-use longshore_protocol::{Attempt, ExecutionId, RunId, StepName};
+use longshore_protocol::{ExecutionId, RunId, StepName};
 use longshore_storage::store::documents::{DocumentChanges, Kind};
 use longshore_storage::store::log_rows::Selection;
 use longshore_wire::logs::event::PartialLine;
 use parking_lot::Mutex;
 
+use crate::followers::Followers;
+use crate::step_feed::StepFeed;
+
 /// Notifies subscribers of saved changes. A notification carries no data: the subscriber reads the store.
 #[derive(Debug, Default)]
 pub struct Feed {
-    runs: Mutex<HashMap<RunId, watch::Sender<()>>>,
+    runs: Mutex<Subscribers<RunId>>,
+    /// The readers that care about only one execution's logs. A run can have thousands of logs that grow all the time.
+    logs: Mutex<Subscribers<ExecutionId>>,
     /// The consumers that are waiting for documents.
     documents: Mutex<BTreeMap<Subject, watch::Sender<()>>>,
     /// Unfinished lines, by log.
     partials: Mutex<BTreeMap<AttemptId, Vec<Partial>>>,
+    /// Who follows which logs.
+    pub followers: Followers,
+    /// The first steps of the runs that somebody watches.
+    pub first_steps: StepFeed,
+}
+
+/// The subscribers of each run, or of each execution.
+#[derive(Debug)]
+struct Subscribers<K>(HashMap<K, watch::Sender<()>>);
+
+impl<K> Default for Subscribers<K> {
+    fn default() -> Self {
+        Self(HashMap::new())
+    }
+}
+
+impl<K: Eq + Hash> Subscribers<K> {
+    fn subscribe(&mut self, key: K) -> watch::Receiver<()> {
+        let Self(senders) = self;
+        // Drop entries without subscribers, or those of finished runs would stay forever. Do so only when the map is
+        // full, because every sandbox has an entry and the scan can be long.
+        if senders.len() == senders.capacity() {
+            senders.retain(|_, sender| !sender.is_closed());
+            // Leave room for as many again, so that the next scan is far away even if this one has freed little.
+            senders.reserve(senders.len());
+        }
+        senders.entry(key).or_insert_with(|| watch::Sender::new(())).subscribe()
+    }
+
+    fn wake(&mut self, changed: impl IntoIterator<Item = K>) {
+        for key in changed {
+            let Some(sender) = self.0.get(&key) else { continue };
+            sender.send_replace(());
+            if sender.is_closed() {
+                self.0.remove(&key);
+            }
+        }
+    }
 }
 
 /// The kind of stored change that a queue's [consumer](crate::queue::Consumer) subscribes to.
@@ -51,25 +95,22 @@ impl Feed {
     /// Subscribes to the changes of a run. Call this *before* reading the store, so that no change is missed between
     /// the read and the wait.
     pub fn subscribe(&self, run: RunId) -> watch::Receiver<()> {
-        let mut runs = self.runs.lock();
-        // Drop entries without subscribers, or those of finished runs would stay forever. Do so only when the map is
-        // full, because every sandbox has an entry and the scan can be long.
-        if runs.len() == runs.capacity() {
-            runs.retain(|_, sender| !sender.is_closed());
-        }
-        runs.entry(run).or_insert_with(|| watch::Sender::new(())).subscribe()
+        self.runs.lock().subscribe(run)
+    }
+
+    /// Like [`subscribe`](Self::subscribe), but only for the logs and the view of one execution.
+    pub fn subscribe_log(&self, execution: ExecutionId) -> watch::Receiver<()> {
+        self.logs.lock().subscribe(execution)
     }
 
     /// Wakes the subscribers of runs whose changes were just saved.
     pub fn saved(&self, changed: impl IntoIterator<Item = RunId>) {
-        let mut runs = self.runs.lock();
-        for run in changed {
-            let Some(sender) = runs.get(&run) else { continue };
-            sender.send_replace(());
-            if sender.is_closed() {
-                runs.remove(&run);
-            }
-        }
+        self.runs.lock().wake(changed);
+    }
+
+    /// Wakes the subscribers of executions whose logs or views were just saved.
+    pub(crate) fn logs_saved(&self, changed: impl IntoIterator<Item = ExecutionId>) {
+        self.logs.lock().wake(changed);
     }
 
     /// Subscribes to saved documents. Call this before reading the store, so that no change is missed.
@@ -129,9 +170,8 @@ impl Feed {
 
     /// The unfinished lines of the selected logs.
     pub fn partials(&self, of: &Selection) -> Vec<Partial> {
-        let first = AttemptId { run: of.run, execution: ExecutionId(uuid::Uuid::nil()), attempt: Attempt(0) };
         let partials = self.partials.lock();
-        let of_run = partials.range(first..).take_while(|(claim, _)| claim.run == of.run);
+        let of_run = partials.range(AttemptId::all_of(of.run));
         let selected = of_run.filter(|(AttemptId { execution, attempt, .. }, _)| {
             of.execution.is_none_or(|wanted| wanted == *execution) && of.attempt.is_none_or(|wanted| wanted == *attempt)
         });

@@ -1,15 +1,17 @@
 //! Collects the writer's next batch: all requests, worker messages and task results that arrived during the last
 //! transaction.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use longshore_core::journal::{Comparison, JobQueue, RowsAnswer, RowsAsker};
 use longshore_pipeline::STEPS_MAX;
+use longshore_protocol::RunId;
 use longshore_protocol::broker::Delivery;
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::output::Segment;
-use longshore_storage::logs::chunks::{ChunkError, Sealed};
-use longshore_storage::store::batch::{ChunkRow, OutboxAbout};
+use longshore_storage::logs::seal::Sealed;
+use longshore_storage::store::batch::OutboxAbout;
 use longshore_storage::store::documents::DocumentChanges;
 use longshore_storage::store::epoch::RENEW;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
@@ -19,8 +21,7 @@ use tokio_util::sync::CancellationToken;
 use crate::deliveries::{Deliveries, InboundQueue};
 use crate::request::Request;
 
-/// How many results of background tasks may wait for the writer. The outbox publisher reports one result for each
-/// message of a batch, all at once.
+/// How many results of background tasks may wait for the writer. Further tasks wait to report theirs.
 pub(crate) const REPORTS_MAX: usize = 256;
 
 /// One input of the writer.
@@ -41,15 +42,17 @@ pub(crate) enum Arrival {
 /// What the background tasks report to the writer.
 #[derive(Debug)]
 pub(crate) enum TaskResult {
-    /// The broker confirmed a message of the outbox.
-    Confirmed { id: i64, about: OutboxAbout },
+    /// The broker confirmed these messages of the outbox, each with its id.
+    Confirmed(Vec<(i64, OutboxAbout)>),
     /// The broker returned a message of the outbox: its queue does not exist.
     Returned { id: i64, about: OutboxAbout },
     /// The measured length of a job queue, in `messages`. `dispatched` is the number of jobs that had been sent to the
     /// queue when the measurement was requested.
     QueueLength { queue: JobQueue, dispatched: u64, messages: u32 },
-    /// The newest lines of a log were sealed (written to chunk files), or sealing them failed.
-    Sealed { claim: AttemptId, chunks: Result<Vec<(ChunkRow, Sealed)>, ChunkError> },
+    /// A task has sealed some logs, or failed to.
+    Sealed(Vec<Sealed>),
+    /// Somebody has begun to follow logs of these runs.
+    Followed(BTreeSet<RunId>),
     /// Part of a log was read, to be copied into the log of a step that reuses the result.
     Copied(LogPiece),
     /// The sources of a cached snapshot were compared with those of a step. `obstacle` says why the snapshot cannot be
@@ -76,7 +79,7 @@ pub(crate) struct LogPiece {
 pub(crate) struct Inputs<'a> {
     commands: &'a mut mpsc::Receiver<Request>,
     reports: mpsc::Receiver<TaskResult>,
-    deliveries: Deliveries,
+    pub(crate) deliveries: Deliveries,
     renew: Interval,
 }
 
@@ -123,7 +126,10 @@ impl<'a> Inputs<'a> {
             let Ok(report) = self.reports.try_recv() else { break };
             batch.push(Arrival::TaskResult(report));
         }
-        batch.extend(self.deliveries.ready().into_iter().map(|(source, delivery)| Arrival::Delivery(source, delivery)));
+        let is_awaited =
+            batch.iter().any(|it| matches!(it, Arrival::Request(_) | Arrival::Delivery(InboundQueue::Events, _)));
+        let ready = self.deliveries.ready(is_awaited);
+        batch.extend(ready.into_iter().map(|(source, delivery)| Arrival::Delivery(source, delivery)));
         Some(batch)
     }
 }

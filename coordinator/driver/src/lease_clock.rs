@@ -26,6 +26,7 @@ pub(crate) async fn send_ticks(shared: Shared, epoch: Epoch, mut returned: watch
         interval.tick().await;
         number += 1;
         let body = wire::encode(&HeartbeatMessage::Tick { epoch, number });
+        let sent = Instant::now();
         // Retry with the same tick number, so that the tick counts only once if the broker delivers both copies.
         while let Err(error) = broker.publish(vec![Outgoing::new(to.clone(), body.clone())]).await {
             tracing::debug!(%error, number, "the broker did not confirm a tick of the lease clock");
@@ -33,6 +34,7 @@ pub(crate) async fn send_ticks(shared: Shared, epoch: Epoch, mut returned: watch
         }
         // Wait at most one lease duration for the tick. After that, it has expired in its queue and will not come back.
         drop(tokio::time::timeout(lease, returned.wait_for(|returned| *returned >= number)).await);
+        metrics::histogram!("longshore_tick_delay_seconds").record(sent.elapsed());
         // Wait a whole interval before the next tick, however long this tick took, so that a lease never expires early.
         interval.reset();
     }

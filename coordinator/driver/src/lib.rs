@@ -8,7 +8,8 @@
 //! 3. [`writer`] passes each input to the core, saves the results in one transaction, then publishes and acks;
 //! 4. meanwhile, [`outbox`] publishes messages (P3), [`lease_clock`] sends ticks (P8), [`job_queues`] looks for lost
 //!    jobs (P6), [`log_copies`] reads logs for followers (P26), [`row_reader`] reads rows (P32),
-//!    [`webhook_sender`] posts events, and [`feed`] wakes the streams of the API.
+//!    [`webhook_sender`] posts events, [`samples`] measures the broker's queues and the store's readers, [`feed`] wakes
+//!    the streams of the API, and [`followers`] knows which logs they follow.
 //!
 //! The crates above use [`leadership`] to run tasks while this coordinator leads, and [`queue`] to process queues of
 //! documents.
@@ -18,6 +19,7 @@ mod comparisons;
 mod deliveries;
 mod error;
 pub mod feed;
+pub mod followers;
 pub mod full_disk;
 mod inputs;
 mod job_queues;
@@ -35,6 +37,8 @@ mod recover;
 pub mod request;
 pub mod retention;
 mod row_reader;
+mod samples;
+pub mod step_feed;
 mod tasks;
 mod term;
 mod usage;

@@ -105,8 +105,10 @@ enum Rest {
 impl LogCopy {
     async fn run(mut self, pieces: Arc<Semaphore>, writer: mpsc::Sender<TaskResult>) -> Option<()> {
         let AttemptId { run, execution, attempt } = self.log;
-        let mut saved = self.shared.feed.subscribe(run);
+        let mut saved = self.shared.feed.subscribe_log(execution);
         let selection = Selection { run, execution: Some(execution), attempt: Some(attempt) };
+        // Somebody may follow the copy.
+        let _follower = self.shared.feed.followers.add(&selection);
         let mut reader = LogReader::new(Arc::clone(&self.store), self.shared.chunks.clone(), selection);
         loop {
             let permit = Arc::clone(&pieces).acquire_owned().await.ok()?;

@@ -1,5 +1,7 @@
 //! The coordinator's metrics. They are counted from saved journal entries, never on replay.
 
+use std::time::Duration;
+
 use longshore_core::journal::{End, Entry};
 use longshore_core::view::{AttemptView, StepPhase, Waited};
 use longshore_protocol::broker::DEAD_LETTERS_METRIC;
@@ -163,6 +165,36 @@ pub const METRICS: &[MetricDoc] = &[
         "Number of inputs, such as worker messages and API requests, handled in one database transaction.",
         &[],
     ),
+    histogram(
+        "longshore_writer_busy_seconds",
+        "Time that the writer spent on a batch of inputs: working (`core`), or waiting for the database (`store`).",
+        &[("part", &["core", "store"])],
+    ),
+    gauge(
+        "longshore_store_readers",
+        "The database connections for the API, the web UI and the cleanup. Sampled every 5 s.",
+        &[("state", &["busy", "free"])],
+    ),
+    histogram(
+        "longshore_store_reader_wait_seconds",
+        "Time that a read would have waited for a database connection. Sampled every 5 s.",
+        &[],
+    ),
+    histogram(
+        "longshore_broker_confirm_seconds",
+        "Time until the broker confirmed a batch of jobs and control messages.",
+        &[],
+    ),
+    histogram(
+        "longshore_tick_delay_seconds",
+        "Time that a tick of the lease clock took through the broker to the writer, as heartbeats do (P8).",
+        &[],
+    ),
+    gauge(
+        "longshore_broker_queue_messages",
+        "Messages from workers that wait in the broker for the leader. Sampled every 5 s.",
+        &[("queue", &["events", "heartbeats", "output"])],
+    ),
     gauge("longshore_outbox_rows", "Outgoing messages that the broker has not confirmed yet (P3).", &[]),
     gauge(
         "longshore_leader",
@@ -259,8 +291,15 @@ pub(crate) fn attempt_waited(waited: &Waited<'_>) {
     }
 }
 
+/// Records how long the writer has worked on a batch, and how long it has waited for the database meanwhile. Counters
+/// hold whole numbers, so the share of its time in which the writer is busy comes from the histogram's sum.
+pub(crate) fn writer_busy(core: Duration, store: Duration) {
+    metrics::histogram!("longshore_writer_busy_seconds", "part" => "core").record(core);
+    metrics::histogram!("longshore_writer_busy_seconds", "part" => "store").record(store);
+}
+
 /// Sets how many steps wait for a worker of a pool. `None` stands for all pools that never had a worker.
-pub(crate) fn steps_ready(pool: Option<&PoolName>, steps: usize) {
+pub(crate) fn steps_ready(pool: Option<&PoolName>, steps: u64) {
     let pool = pool.map_or_else(|| "(no worker)".to_owned(), ToString::to_string);
     metrics::gauge!("longshore_steps_ready", "pool" => pool).set(steps as f64);
 }

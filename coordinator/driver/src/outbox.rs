@@ -15,6 +15,7 @@ use longshore_protocol::process::watch;
 use longshore_storage::store::StoreError;
 use longshore_storage::store::batch::{OutboxAbout, OutboxRow};
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 
 use crate::Shared;
 use crate::inputs::TaskResult;
@@ -22,7 +23,7 @@ use crate::job_queues::broker_queue;
 
 /// How many messages are published before waiting for the broker's confirmations. The batch is large enough to hide the
 /// round trip, and small enough to send again quickly after a lost connection.
-const BATCH: u32 = 256;
+const BATCH: u32 = 1_024;
 
 /// The delay after a failed publish. It doubles up to [`BACKOFF_MAX`].
 const BACKOFF: Duration = Duration::from_millis(100);
@@ -122,8 +123,12 @@ impl Publisher {
         self.declare_pools(&rows).await?;
         // Only the leader may publish (P21).
         self.shared.leader_lease.wait_until_valid().await;
+        let began = Instant::now();
         match self.shared.broker.publish(messages(&rows)).await {
-            Ok(()) => self.report(rows.into_iter().map(confirmed).collect()).await,
+            Ok(()) => {
+                metrics::histogram!("longshore_broker_confirm_seconds").record(began.elapsed());
+                self.report(confirmed(rows)).await;
+            }
             Err(PublishError::Returned { .. }) => {
                 // Declare the pools' queues again: the broker keeps returning jobs whose queue was deleted.
                 self.declared.clear();
@@ -141,10 +146,10 @@ impl Publisher {
         for row in rows {
             self.shared.leader_lease.wait_until_valid().await;
             match self.shared.broker.publish(vec![message(&row)]).await {
-                Ok(()) => self.report(vec![confirmed(row)]).await,
+                Ok(()) => self.report(confirmed(vec![row])).await,
                 Err(PublishError::Returned { address, .. }) => {
                     tracing::info!(?address, "a message was returned: its queue does not exist");
-                    self.report(vec![TaskResult::Returned { id: row.id, about: row.about }]).await;
+                    self.report(TaskResult::Returned { id: row.id, about: row.about }).await;
                 }
                 Err(error) => return Err(error.into()),
             }
@@ -168,12 +173,10 @@ impl Publisher {
         Ok(())
     }
 
-    async fn report(&self, reports: Vec<TaskResult>) {
-        for report in reports {
-            // Ignore a send error, which means that this coordinator has stopped leading. The messages stay in the
-            // outbox, and the next leader publishes them again.
-            drop(self.reports.send(report).await);
-        }
+    async fn report(&self, report: TaskResult) {
+        // Ignore a send error, which means that this coordinator has stopped leading. The messages stay in the outbox,
+        // and the next leader publishes them again.
+        drop(self.reports.send(report).await);
     }
 }
 
@@ -194,6 +197,6 @@ fn message(row: &OutboxRow) -> Outgoing {
     Outgoing::new(row.to.clone(), row.body.clone())
 }
 
-fn confirmed(row: OutboxRow) -> TaskResult {
-    TaskResult::Confirmed { id: row.id, about: row.about }
+fn confirmed(rows: Vec<OutboxRow>) -> TaskResult {
+    TaskResult::Confirmed(rows.into_iter().map(|row| (row.id, row.about)).collect())
 }

@@ -5,18 +5,19 @@ use std::time::Duration;
 
 use longshore_core::NotRetried;
 use longshore_core::journal::NotPassed;
-use longshore_core::view::{LiveStep, RunningStep, SnapshotView};
+use longshore_core::view::{LiveStep, QueueView, RunningStep, SnapshotView};
 use longshore_documents::accounts::{Exceeded, Limits, Usage};
 use longshore_pipeline::{Pipeline, STEPS_MAX};
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::process::watch;
 use longshore_protocol::secret::{PublicKey, Sealed};
 use longshore_protocol::{BlobHash, EngineId, ExecutionId, RunId, SnapshotId, WorkerId};
+use longshore_storage::store::cleanup::CleanupChange;
 use longshore_storage::store::documents::DocumentChanges;
 use tokio::sync::{mpsc, oneshot};
 
 /// How many requests may wait for the next transaction, which takes milliseconds. Further callers wait to send theirs.
-pub const REQUESTS_MAX: usize = 64;
+pub const REQUESTS_MAX: usize = 256;
 
 /// How long a request waits for this process to become the leader. If there is no other leader, becoming one takes
 /// milliseconds.
@@ -107,6 +108,13 @@ pub enum Request {
         /// Receives the snapshots.
         reply: oneshot::Sender<Vec<SnapshotView>>,
     },
+    /// Describe these snapshots, if live workers have listed them.
+    SnapshotsNamed {
+        /// The snapshots' names.
+        names: Vec<SnapshotId>,
+        /// Receives the snapshots.
+        reply: oneshot::Sender<Vec<SnapshotView>>,
+    },
     /// List the blobs that unfinished runs have uploaded.
     BlobsInUse {
         /// Receives the hashes of the blobs.
@@ -160,19 +168,33 @@ pub enum Request {
         /// Receives the chosen worker, if there is one.
         reply: oneshot::Sender<Option<WorkerId>>,
     },
+    /// Build the view of the queue, for all tenants.
+    Queue {
+        /// Receives the view.
+        reply: oneshot::Sender<QueueView>,
+    },
     /// List the steps that are running on workers.
     Running {
-        /// The maximum number of steps.
+        /// The workers whose steps are listed.
+        workers: Vec<WorkerId>,
+        /// The maximum number of steps of each worker.
         limit: usize,
         /// Receives the steps.
         reply: oneshot::Sender<Vec<RunningStep>>,
     },
-    /// Delete a run from the store.
+    /// Delete runs from the store, or a part of them if they are large.
     Delete {
-        /// The run to delete.
-        run: RunId,
-        /// Receives `false` if the run is in use.
-        reply: oneshot::Sender<bool>,
+        /// The runs to delete.
+        runs: Vec<RunId>,
+        /// Receives the runs that were not left out for being in use.
+        reply: oneshot::Sender<Vec<RunId>>,
+    },
+    /// Change the store's index of references.
+    Cleanup {
+        /// The changes, which are saved in one transaction.
+        changes: Vec<CleanupChange>,
+        /// Signals that the changes are saved.
+        reply: oneshot::Sender<()>,
     },
     /// Remove the snapshots of deleted runs from the hosts.
     RemoveSnapshots {
@@ -225,11 +247,14 @@ impl Request {
             | Self::Pin { reply, .. }
             | Self::Secret { reply, .. }
             | Self::Documents { reply, .. }
+            | Self::Cleanup { reply, .. }
             | Self::RemoveSnapshots { reply, .. } => reply.is_closed(),
-            Self::Snapshots { reply } => reply.is_closed(),
+            Self::Snapshots { reply } | Self::SnapshotsNamed { reply, .. } => reply.is_closed(),
             Self::BlobsInUse { reply } => reply.is_closed(),
+            Self::Queue { reply } => reply.is_closed(),
             Self::Running { reply, .. } => reply.is_closed(),
-            Self::Delete { reply, .. } | Self::Drain { reply, .. } | Self::MayRead { reply, .. } => reply.is_closed(),
+            Self::Delete { reply, .. } => reply.is_closed(),
+            Self::Drain { reply, .. } | Self::MayRead { reply, .. } => reply.is_closed(),
             Self::Debug { reply, .. } => reply.is_closed(),
             Self::LiveStep { reply, .. } => reply.is_closed(),
             Self::Retry { reply, .. } => reply.is_closed(),
@@ -245,13 +270,16 @@ impl Request {
             Self::Cancel { .. }
             | Self::LiveStep { .. }
             | Self::Snapshots { .. }
+            | Self::SnapshotsNamed { .. }
             | Self::BlobsInUse { .. }
             | Self::Secret { .. }
             | Self::Documents { .. }
             | Self::Drain { .. }
             | Self::Debug { .. }
             | Self::Running { .. }
+            | Self::Queue { .. }
             | Self::MayRead { .. }
+            | Self::Cleanup { .. }
             | Self::Pin { .. } => 1,
             Self::RemoveSnapshots { snapshots, .. } => snapshots.len().max(1),
             // The run's size is not known here, so assume the maximum. The request is then the last in its batch, so

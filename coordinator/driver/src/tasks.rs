@@ -7,12 +7,13 @@ use longshore_protocol::process::watch;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::deliveries::{Deliveries, consume};
+use crate::followers::Followers;
 use crate::inputs::{REPORTS_MAX, TaskResult};
 use crate::job_queues::{LengthRequest, report_lengths};
 use crate::leadership::Term;
 use crate::outbox::{NewestRows, Publisher};
 use crate::webhook_sender::WebhookSender;
-use crate::{Shared, lease_clock};
+use crate::{Shared, lease_clock, samples};
 
 /// The writer's side of the channels to the tasks, and what it needs to start more tasks.
 pub(crate) struct TaskHandles {
@@ -68,6 +69,8 @@ pub(crate) fn start(shared: &Shared, epoch: Epoch, newest_row: i64, term: &Term)
     handles.spawn(Publisher::new(shared.clone(), newest_rows_seen, reports.clone()).run());
     handles.spawn(consume_and_tick(shared.clone(), epoch, begins, connected, tick_returned_seen));
     handles.spawn(report_lengths(shared.broker.clone(), shared.topology.clone(), looks_ordered, reports.clone()));
+    handles.spawn(report_followers(shared.feed.followers.clone(), reports.clone()));
+    handles.spawn(samples::take(shared.clone()));
     if shared.deliver_webhooks {
         // Start the webhook sender without waiting for the new leader's first transaction, because duplicate deliveries
         // are allowed.
@@ -75,6 +78,11 @@ pub(crate) fn start(shared: &Shared, epoch: Epoch, newest_row: i64, term: &Term)
         handles.spawn(sender.run(webhooks_seen));
     }
     Started { handles, deliveries: Deliveries::new(connecting), reports: reports_received, begun }
+}
+
+/// Tells the writer of the logs that somebody begins to follow.
+async fn report_followers(followers: Followers, reports: mpsc::Sender<TaskResult>) {
+    while reports.send(TaskResult::Followed(followers.newly_followed().await)).await.is_ok() {}
 }
 
 /// Waits until this coordinator has become the leader, starts consuming its queues, and then starts the lease clock.

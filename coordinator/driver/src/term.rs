@@ -77,7 +77,7 @@ async fn process_batches(
         if matches!(batch[..], [Arrival::Renew]) && writer.last_save().elapsed() < RENEW / 2 {
             continue;
         }
-        writer.process(batch).await?;
+        inputs.deliveries.pace_output(writer.process(batch).await?);
     }
 }
 

@@ -10,6 +10,7 @@
 pub mod auth;
 pub mod body_limit;
 mod error;
+pub mod followers;
 pub mod forward;
 pub mod forwarder;
 pub mod full_disk;

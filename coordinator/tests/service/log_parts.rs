@@ -7,7 +7,6 @@ use longshore_protocol::control::Control;
 use longshore_protocol::job::Job;
 use longshore_protocol::output::{Line, Offsets, Segment};
 use longshore_protocol::{Outcome, RunId};
-use longshore_storage::store::Store as _;
 use longshore_storage::store::sqlite::SqliteStore;
 use longshore_wire::logs::parts::LogPart;
 
@@ -30,7 +29,7 @@ async fn finish_and_seal(fleet: &Fleet, worker: &mut ScriptedWorker, job: &Job, 
     worker.control_matching(|control| matches!(control, Control::Settled { .. })).await;
     let store = SqliteStore::open(&fleet.file()).await.unwrap();
     crate::support::wait_for("the sealing", async {
-        while store.chunks(job.execution, job.attempt).await.unwrap().len() < 2 {
+        while crate::support::chunks(&store, job).await.len() < 2 {
             tokio::task::yield_now().await;
         }
     })
@@ -75,7 +74,7 @@ async fn a_sealed_chunk_is_one_part_and_readers_resume_after_any() {
     finish_and_seal(&fleet, &mut worker, &job, &lines).await;
     let store = SqliteStore::open(&fleet.file()).await.unwrap();
     // The sealing may go on, so only the chunks from before the reading are certain to be sent as they are.
-    let chunks = store.chunks(job.execution, job.attempt).await.unwrap();
+    let chunks = crate::support::chunks(&store, &job).await;
     let path = format!("/v1/runs/{run}/logs?step=build");
     let parts = fleet.parts(&path, None).await;
     let expected: Vec<(String, u64)> = (1..=40_000).map(|n| ("build".to_owned(), n)).collect();

@@ -5,7 +5,6 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use longshore_protocol::control::Control;
 use longshore_protocol::output::{Ending, Line, Offsets, Stream};
 use longshore_protocol::{Outcome, RunId};
-use longshore_storage::store::Store as _;
 use longshore_storage::store::sqlite::SqliteStore;
 
 use crate::support::{Fleet, ONE_STEP, ScriptedWorker, bytes, claim, line};
@@ -89,7 +88,7 @@ async fn any_line_of_a_long_log_can_be_read_and_lost_chunks_are_marked() {
     let store = SqliteStore::open(&fleet.file()).await.unwrap();
     let chunks = crate::support::wait_for("the sealing", async {
         loop {
-            let chunks = store.chunks(job.execution, job.attempt).await.unwrap();
+            let chunks = crate::support::chunks(&store, &job).await;
             if chunks.iter().map(|(_, lines)| lines).sum::<u64>() > 30_000 {
                 break chunks;
             }

@@ -6,6 +6,7 @@ mod support;
 
 mod api;
 mod driver;
+mod gathering;
 mod log_parts;
 mod logs;
 mod partial_lines;

@@ -29,7 +29,8 @@ use longshore_protocol::topology::{Queue, Topology};
 use longshore_protocol::{
     EngineId, Epoch, Fence, Incarnation, Outcome, PoolName, RunId, Shard, SnapshotId, WorkerId, wire,
 };
-use longshore_storage::store::Store as _;
+use longshore_storage::store::Store;
+use longshore_storage::store::log_rows::{Selection, StoredContent};
 use longshore_storage::store::sqlite::SqliteStore;
 use longshore_wire::logs::parts::{Decoder, LogPart, MEDIA_TYPE};
 use serde_json::{Value, json};
@@ -63,6 +64,8 @@ pub struct Fleet {
     pub broker: MemoryBroker,
     pub router: Router,
     pub configure: fn(&mut Config),
+    /// The address at which a standby reaches this coordinator.
+    pub advertise: Option<String>,
     running: Option<Running>,
     starts: u64,
 }
@@ -87,7 +90,7 @@ impl Fleet {
     pub fn stopped(configure: fn(&mut Config)) -> Self {
         let dir = TempDir::new().unwrap();
         let router = Router::new();
-        Self { dir, broker: MemoryBroker::new(), router, configure, running: None, starts: 0 }
+        Self { dir, broker: MemoryBroker::new(), router, configure, advertise: None, running: None, starts: 0 }
     }
 
     pub fn file(&self) -> PathBuf {
@@ -103,6 +106,7 @@ impl Fleet {
         // Frequent ticks speed up everything that waits for a number of ticks. The lease stays as long as usual.
         config.tick = Duration::from_millis(50);
         config.core.lease_ticks = 600;
+        config.advertise.clone_from(&self.advertise);
         (self.configure)(&mut config);
         config
     }
@@ -431,6 +435,7 @@ impl<B: Broker> ScriptedWorker<B> {
             claim: claim.clone(),
             runs,
             partial,
+            followed: None,
         };
         self.raw(&self.topology.output(SHARD), wire::encode(&message)).await;
     }
@@ -498,4 +503,15 @@ pub fn line(offset: u64, text: &str) -> Line {
 
 pub fn bytes(offset: u64, data: &[u8]) -> Line {
     Line { stream: Stream::Stdout, offset, at_ms: 1, ending: Ending::Newline, data: LineData(data.to_vec()) }
+}
+
+/// The first line and the number of lines of each chunk of a job's log.
+pub async fn chunks(store: &dyn Store, job: &Job) -> Vec<(u64, u64)> {
+    let selection = Selection { run: job.run, execution: Some(job.execution), attempt: Some(job.attempt) };
+    let rows = store.log_rows(&selection, 0, 16).await.unwrap();
+    let chunks = rows.iter().filter_map(|row| match row.content {
+        StoredContent::Sealed(chunk) if chunk.first_line == row.first_line => Some((chunk.first_line, chunk.lines)),
+        _ => None,
+    });
+    chunks.collect()
 }

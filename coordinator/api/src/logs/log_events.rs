@@ -3,6 +3,8 @@
 use std::io::Write as _;
 
 use bytes::Bytes;
+use longshore_core::view::Missing;
+use longshore_protocol::{Attempt, StepName};
 use longshore_storage::logs::chunks::ChunkError;
 use longshore_storage::logs::reader::{LogReader, Position};
 use longshore_wire::logs::event::{LogEvent, PartialLine};
@@ -37,6 +39,10 @@ impl Item for Events {
 
     fn partial(line: PartialLine) -> Self {
         Self::Unstored(LogEvent::Partial(line))
+    }
+
+    fn unknown_end(step: StepName, attempt: Attempt, text: String) -> Self {
+        Self::Unstored(LogEvent::Gap { step, attempt, gap: Missing::EndUnknown, text })
     }
 
     async fn next_page(reader: &mut LogReader) -> Result<Vec<(Position, Self)>, ChunkError> {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use longshore_core::view::{AttemptView, RebuildView, StepPhase, StepView};
+use longshore_core::view::{AttemptView, Missing, RebuildView, StepPhase, StepView};
 use longshore_driver::feed::{Feed, Partial};
 use longshore_pipeline::RowId;
 use longshore_protocol::output::Stream;
@@ -19,9 +19,11 @@ use longshore_wire::logs::parts::LogPart;
 use tokio::time::Instant;
 
 use super::audience::{Audience, Audiences, Page};
+use super::late_ends::NOT_COMPLETE;
+use super::presence::Presence;
 
 /// A keep-alive is sent after the stream has been idle for this long.
-const KEEP_ALIVE: Duration = Duration::from_secs(15);
+pub(super) const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
 /// An item of a log stream: either server-sent events or a [`LogPart`].
 pub(super) trait Item: Clone + Send + Sync {
@@ -33,6 +35,9 @@ pub(super) trait Item: Clone + Send + Sync {
 
     /// Creates the item for a log line that has no line break yet.
     fn partial(line: PartialLine) -> Self;
+
+    /// Creates the item that says that the end of an attempt's log is missing.
+    fn unknown_end(step: StepName, attempt: Attempt, text: String) -> Self;
 
     /// Reads the next page of items. Each item is paired with the log position that follows it.
     fn next_page(reader: &mut LogReader) -> impl Future<Output = Result<Vec<(Position, Self)>, ChunkError>> + Send;
@@ -51,6 +56,10 @@ impl Item for LogPart {
         Self::Partial(line)
     }
 
+    fn unknown_end(step: StepName, attempt: Attempt, text: String) -> Self {
+        Self::Gap { step, attempt, gap: Missing::EndUnknown, text }
+    }
+
     async fn next_page(reader: &mut LogReader) -> Result<Vec<(Position, Self)>, ChunkError> {
         reader.next_parts().await
     }
@@ -62,6 +71,10 @@ pub(super) struct Followed {
     pub(super) selection: Selection,
     /// The name of the step or rebuild, if the client requested the log of just one.
     pub(super) step: Option<StepName>,
+    /// The logs that lack their last lines, if the client does not wait for them.
+    pub(super) late: Vec<(StepName, Attempt)>,
+    /// Set if the client waits for new lines.
+    pub(super) _presence: Option<Presence>,
 }
 
 impl Followed {
@@ -231,6 +244,9 @@ impl<T: Item> LogStream<T> {
             return Ok(());
         }
         if is_complete {
+            for (step, attempt) in self.followed.late.drain(..) {
+                self.next.push_back((self.last, T::unknown_end(step, attempt, NOT_COMPLETE.to_owned())));
+            }
             self.next.push_back((self.last, T::end()));
             self.over = true;
             return Ok(());

@@ -2,9 +2,11 @@
 //! exactly where it stopped.
 
 mod audience;
+mod late_ends;
 mod log_events;
 pub(crate) mod log_lines;
 mod log_stream;
+mod presence;
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -13,12 +15,13 @@ use axum::Extension;
 use axum::body::Body;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
-use axum::http::HeaderMap;
 use axum::http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE};
+use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::stream;
 use longshore_http::ApiError;
+use longshore_http::forwarder::{FORWARDED, Forwarder};
 use longshore_protocol::{Attempt, RunId, StepName};
 use longshore_service::caller::Caller;
 use longshore_service::runs::find::FoundRun;
@@ -35,16 +38,24 @@ use serde::Deserialize;
 use self::audience::Audiences;
 use self::log_events::Events;
 use self::log_stream::{Followed, LogStream, Partials, find_log};
+use self::presence::Presence;
 use crate::events::last_event_id;
 
 /// About how many raw bytes are sent at once.
 const PIECE_BYTES: usize = 64 * 1024;
 
 /// The clients that are following logs, by the format that they receive.
-#[derive(Default)]
 pub(crate) struct LogFollowers {
     events: Audiences<Events>,
     parts: Audiences<LogPart>,
+    /// Reaches the leader, if there can be a standby.
+    forwarder: Option<Forwarder>,
+}
+
+impl LogFollowers {
+    pub(crate) fn new(forwarder: Option<Forwarder>) -> Self {
+        Self { events: Audiences::default(), parts: Audiences::default(), forwarder }
+    }
 }
 
 /// Which lines the client wants.
@@ -73,7 +84,7 @@ pub(crate) async fn logs(
     Extension(caller): Extension<Caller>,
     run: Result<Path<RunId>, PathRejection>,
     wanted: Result<Query<Wanted>, QueryRejection>,
-    headers: HeaderMap,
+    request: Parts,
 ) -> Result<Response, ApiError> {
     let Path(run) = run?;
     let Query(mut wanted) = wanted?;
@@ -82,17 +93,31 @@ pub(crate) async fn logs(
         wanted.step = Some(known_name(&*found.store, run, step).await?);
     }
     // Subscribe before the logs are first read, so that no change is missed.
-    let wake = if wanted.follow { service.wake(&found) } else { None };
+    let mut wake = if wanted.follow { service.wake(&found) } else { None };
     let live = service.live.as_ref().filter(|_| wanted.follow && wanted.partial);
     let steps = match &wanted.step {
         None if live.is_some() => found.view().await?.steps.into_iter().map(|step| step.step).collect(),
         step => Vec::from_iter(step.clone()),
     };
     let partials = live.map(|live| Partials::of(Arc::clone(&live.feed), steps.into_iter()));
-    let (reader, selection) = reader(&service, &found, &wanted, last_event_id(&headers)?).await?;
+    let late = match wake {
+        Some(_) => Vec::new(),
+        None => late_ends::wait(&service, &found, wanted.step.as_ref(), wanted.attempt).await?,
+    };
+    let (reader, selection) = reader(&service, &found, &wanted, last_event_id(&request.headers)?).await?;
+    let accepted = request.headers.get(ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default().to_owned();
+    let feed = service.live.as_ref().map(|live| &live.feed).filter(|_| wake.is_some());
+    if let (Some(wake), Some(feed), Some(execution)) = (&mut wake, feed, selection.execution) {
+        wake.narrow_to_log(feed, execution);
+    }
+    if let Some(feed) = feed.filter(|_| request.headers.contains_key(FORWARDED))
+        && let Some(wake) = wake
+    {
+        return Ok(presence::to_standby(feed.followers.add(&selection), wake));
+    }
+    let presence = feed.map(|feed| Presence::new(feed, &selection, followers.forwarder.clone(), request));
     let one_step = wanted.step.is_some();
-    let followed = Followed { store: found.store.clone(), selection, step: wanted.step };
-    let accepted = headers.get(ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let followed = Followed { store: found.store.clone(), selection, step: wanted.step, late, _presence: presence };
     Ok(if accepted.contains(parts::MEDIA_TYPE) {
         as_parts(LogStream::new(reader, wake, partials, followed, &followers.parts))
     } else if accepted.contains("text/event-stream") {

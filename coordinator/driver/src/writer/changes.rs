@@ -4,14 +4,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use longshore_core::NotRetried;
-use longshore_core::journal::{CacheChange, CacheKey, Entry, ImageName, PinChange, RowsWanted, SecretsWanted};
+use longshore_core::journal::{CacheChange, CacheKey, ImageName, PinChange, RowsWanted, SecretsWanted};
 use longshore_protocol::broker::Delivery;
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::output::Offsets;
-use longshore_protocol::{ExecutionId, RunId};
+use longshore_protocol::{ExecutionId, RunId, WorkerId};
 use longshore_storage::store::batch::Batch;
 use tokio::sync::oneshot;
 
+use super::submit::KnownRuns;
+use super::workers::UnknownWorkers;
 use crate::open_rows::ClosedRow;
 use crate::request::SubmitReply;
 
@@ -32,13 +34,21 @@ pub(super) struct Changes {
     pub(super) runs: BTreeSet<RunId>,
     /// Steps whose view changed, by index.
     pub(super) steps: BTreeSet<(RunId, usize)>,
+    /// What the store knows about the runs that the batch submits.
+    pub(super) known: KnownRuns,
     /// The pipeline hashes of new runs.
     pub(super) hashes: BTreeMap<RunId, String>,
     /// Runs that are settled, with all logs closed.
     pub(super) done: Vec<RunId>,
+    /// Whether the views of all workers are due for an update.
     pub(super) workers_changed: bool,
+    /// The workers that have joined, returned or were lost.
+    pub(super) workers: BTreeSet<WorkerId>,
+    pub(super) unknown_workers: UnknownWorkers,
     /// New bytes of output.
     pub(super) output: Offsets,
+    /// Whether some output of the batch was not gathered, so that somebody may be waiting for the output after it.
+    pub(super) has_urgent_output: bool,
     /// Logs whose unfinished lines changed.
     pub(super) partials: BTreeSet<AttemptId>,
     pub(super) replies: Replies,
@@ -53,6 +63,7 @@ pub(super) struct Replies {
     pub(super) saved: Vec<oneshot::Sender<()>>,
     /// The callers whose requests were accepted, and who will receive `true`. Refusals are sent at once.
     pub(super) accepted: Vec<oneshot::Sender<bool>>,
+    pub(super) deletions: Vec<(oneshot::Sender<Vec<RunId>>, Vec<RunId>)>,
     pub(super) retries: Vec<oneshot::Sender<Result<(), NotRetried>>>,
 }
 
@@ -68,6 +79,9 @@ impl Replies {
         for reply in self.accepted {
             reply.send(true).ok();
         }
+        for (reply, runs) in self.deletions {
+            reply.send(runs).ok();
+        }
         for reply in self.retries {
             reply.send(Ok(())).ok();
         }
@@ -75,25 +89,6 @@ impl Replies {
 }
 
 impl Changes {
-    /// Removes an older `EventsProcessed` entry from the batch when the entry `by` supersedes it (P9). One batch holds
-    /// many events from a worker, and a replay needs only the worker's last `EventsProcessed` entry.
-    ///
-    /// There is one exception. If a heartbeat reported that the worker claimed a job (P7), the claim takes its event
-    /// number from the preceding `EventsProcessed` entry, so that entry stays.
-    pub(super) fn drop_superseded(&mut self, by: &Entry) {
-        let Entry::EventsProcessed { worker, incarnation, .. } = by else { return };
-        let older = self.batch.entries.iter().rposition(|row| match &row.entry {
-            Entry::EventsProcessed { worker: w, incarnation: i, .. } => w == worker && i == incarnation,
-            Entry::Accepted { worker: w, number: 0, .. } => w == worker,
-            _ => false,
-        });
-        if let Some(older) = older
-            && matches!(self.batch.entries[older].entry, Entry::EventsProcessed { .. })
-        {
-            self.batch.entries.remove(older);
-        }
-    }
-
     /// Whether there is nothing to save. Call this once the logs' lines are in the batch.
     pub(super) fn is_empty(&self) -> bool {
         let Batch {
@@ -113,11 +108,12 @@ impl Changes {
             secrets,
             documents,
             expire_documents: _,
+            cleanup,
             deleted,
         } = &self.batch;
         let rows = entries.len() + runs.len() + steps.len() + outbox.len() + outbox_done.len();
         let log_rows = logs.len() + log_rows.len() + log_ends.len() + chunks.len();
-        let kept = cache.len() + pins.len() + secrets.len() + documents.len() + deleted.len();
+        let kept = cache.len() + pins.len() + secrets.len() + documents.len() + cleanup.len() + deleted.len();
         rows + log_rows + kept + self.runs.len() + self.steps.len() == 0
     }
 }

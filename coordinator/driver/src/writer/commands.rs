@@ -64,6 +64,7 @@ impl Writer {
                 drop(reply.send(self.core.present(run, execution, self.now)));
             }
             Request::Snapshots { reply } => drop(reply.send(self.core.snapshots())),
+            Request::SnapshotsNamed { names, reply } => drop(reply.send(self.core.snapshots_named(&names))),
             Request::BlobsInUse { reply } => drop(reply.send(self.core.blobs_in_use())),
             Request::Pin { run, pinned, reply } => {
                 changes.batch.pins.insert(run, pinned);
@@ -96,13 +97,22 @@ impl Writer {
                 audit.retain(|_, _| chosen.is_some());
                 reply.send(chosen).ok();
             }
-            Request::Running { limit, reply } => drop(reply.send(self.core.running().take(limit).collect())),
-            Request::Delete { run, reply } if self.core.run_summary(run).is_some() || self.copies.reads_from(run) => {
-                reply.send(false).ok();
+            Request::Running { workers, limit, reply } => {
+                drop(reply.send(workers.iter().flat_map(|worker| self.core.running(worker).take(limit)).collect()));
             }
-            Request::Delete { run, reply } => {
-                changes.batch.deleted.push(run);
-                changes.replies.accepted.push(reply);
+            Request::Queue { reply } => drop(reply.send(self.core.queue(self.now))),
+            Request::Delete { mut runs, reply } => {
+                runs.retain(|run| {
+                    self.core.run_summary(*run).is_none()
+                        && !self.copies.reads_from(*run)
+                        && !self.logs.sealer.is_sealing(*run)
+                });
+                changes.batch.deleted.extend(&runs);
+                changes.replies.deletions.push((reply, runs));
+            }
+            Request::Cleanup { changes: cleanup, reply } => {
+                changes.batch.cleanup.extend(cleanup);
+                changes.replies.saved.push(reply);
             }
             Request::RemoveSnapshots { snapshots, reply } => {
                 self.apply(&Input::RemoveSnapshots { snapshots }, changes);

@@ -5,6 +5,7 @@ use longshore_protocol::Epoch;
 use longshore_protocol::broker::{Delivery, dead_letter};
 use longshore_protocol::event::EventMessage;
 use longshore_protocol::heartbeat::HeartbeatMessage;
+use longshore_protocol::output::OutputMessage;
 use longshore_protocol::wire::{self, Unreadable};
 
 use super::Writer;
@@ -20,7 +21,7 @@ impl Writer {
         match source {
             InboundQueue::Events => self.read(wire::decode_all, delivery, changes, Self::events),
             InboundQueue::Heartbeats => self.read(wire::decode, delivery, changes, Self::heartbeat),
-            InboundQueue::Output => self.read(wire::decode, delivery, changes, Self::output),
+            InboundQueue::Output => self.read(wire::decode_all, delivery, changes, Self::outputs),
         }
     }
 
@@ -59,13 +60,19 @@ impl Writer {
 
     fn events(&mut self, messages: Vec<EventMessage>, changes: &mut Changes) {
         for message in messages {
-            self.apply(&Input::Event(message), changes);
+            self.apply_with_workers(Input::Event(message), changes);
+        }
+    }
+
+    fn outputs(&mut self, messages: Vec<OutputMessage>, changes: &mut Changes) {
+        for message in messages {
+            self.output(message, changes);
         }
     }
 
     fn heartbeat(&mut self, message: HeartbeatMessage, changes: &mut Changes) {
         match message {
-            HeartbeatMessage::Heartbeat(heartbeat) => self.apply(&Input::Heartbeat(heartbeat), changes),
+            HeartbeatMessage::Heartbeat(heartbeat) => self.apply_with_workers(Input::Heartbeat(heartbeat), changes),
             HeartbeatMessage::Tick { epoch, number } => self.tick(epoch, number, changes),
         }
     }

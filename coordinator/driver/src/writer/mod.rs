@@ -2,7 +2,8 @@
 //!
 //! * [`commands`], [`submit`], [`messages`], [`output`] and [`reports`] turn inputs into inputs of the core;
 //! * [`cache`] answers what the core wants to know of cache records, and [`image_pins`] of image pins;
-//! * [`secrets`] sends what the core grants;
+//! * [`workers`] loads the lost workers that the core has forgotten;
+//! * [`secrets`] sends what the core grants, and [`gathering`] which logs somebody follows;
 //! * [`changes`] collects what the core decides: journal entries, changed views, messages to publish;
 //! * [`rows`] adds the results of rows, [`webhooks`] the deliveries for what was settled;
 //! * [`save`] writes them in one transaction, then publishes, replies and acks.
@@ -12,6 +13,7 @@ mod cache;
 mod changes;
 mod commands;
 mod documents;
+mod gathering;
 mod gauges;
 mod image_pins;
 mod messages;
@@ -23,6 +25,7 @@ mod secrets;
 mod statuses;
 mod submit;
 mod webhooks;
+mod workers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -33,18 +36,22 @@ use longshore_protocol::control::ControlMessage;
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::{Epoch, ExecutionId, wire};
 use longshore_storage::logs::open_logs::OpenLogs;
+use longshore_storage::logs::seal::Sealed;
 use longshore_storage::store::StoreError;
 use longshore_storage::store::batch::{NewLog, OutboxAbout, OutboxRow};
 use longshore_storage::store::recover::{Counters, JournalRow};
 use tokio::time::Instant;
 
 use self::changes::Changes;
+use self::gathering::Gatherer;
 use crate::Shared;
 use crate::comparisons::Comparisons;
+use crate::deliveries::NextOutput;
 use crate::inputs::Arrival;
 use crate::job_queues::broker_queue;
 use crate::lease_clock::ReturnedTicks;
 use crate::log_copies::LogCopies;
+use crate::metrics::writer_busy;
 use crate::open_rows::OpenRows;
 use crate::open_steps::OpenSteps;
 use crate::pool_gauges::PoolGauges;
@@ -69,6 +76,10 @@ pub(crate) struct Writer {
     /// separate transaction would delay the replies to workers. After a crash they are published again, which is
     /// harmless (P3).
     confirmed: Vec<i64>,
+    /// The results of the tasks that have sealed logs. They too wait for the next transaction.
+    sealed: Vec<Vec<Sealed>>,
+    /// The open logs whose workers gather output.
+    gatherers: BTreeMap<AttemptId, Gatherer>,
     /// Attempts whose output came before the worker's `accepted` event. The writer asks for that output again as soon
     /// as it learns which worker has accepted the attempt.
     early: BTreeSet<AttemptId>,
@@ -82,6 +93,8 @@ pub(crate) struct Writer {
     pool_gauges: PoolGauges,
     usage: TenantUsage,
     last_save: Instant,
+    /// How long the current batch has waited for the store.
+    store_time: Duration,
     clock: WallClock,
     /// The time of the current batch.
     now: Millis,
@@ -100,6 +113,8 @@ impl Writer {
             tasks,
             outbox,
             confirmed: Vec::new(),
+            sealed: Vec::new(),
+            gatherers: BTreeMap::new(),
             copies: LogCopies::new(),
             early: BTreeSet::new(),
             ticks: ReturnedTicks::new(),
@@ -111,6 +126,7 @@ impl Writer {
             pool_gauges: PoolGauges::default(),
             usage,
             last_save: Instant::now(),
+            store_time: Duration::ZERO,
             clock: WallClock::after(newest),
             now: newest,
         }
@@ -136,11 +152,14 @@ impl Writer {
     }
 
     /// Processes a batch of inputs and saves the resulting changes. On an error, none of the changes were saved.
-    pub(crate) async fn process(&mut self, batch: Vec<Arrival>) -> Result<(), StoreError> {
+    pub(crate) async fn process(&mut self, batch: Vec<Arrival>) -> Result<NextOutput, StoreError> {
         let inputs = batch.len();
         let mut changes = Changes::default();
         self.read_clock(&mut changes);
         let mut renew = false;
+        let began = Instant::now();
+        changes.known = self.look_up_submitted(&batch).await?;
+        self.store_time = began.elapsed();
         for arrival in batch {
             match arrival {
                 Arrival::Request(command) => self.command(command, &mut changes).await?,
@@ -152,16 +171,23 @@ impl Writer {
                 Arrival::Renew => (renew, changes.workers_changed) = (true, true),
             }
         }
+        let decided = Instant::now();
+        self.recall_workers(&mut changes).await?;
         self.serve_lookups(&mut changes).await?;
         self.send_secrets(&mut changes).await?;
+        self.store_time += decided.elapsed();
         self.logs.write(&mut self.counters.change, &mut changes.batch);
-        if changes.is_empty() && !renew {
+        let is_gathered = !changes.has_urgent_output && !changes.batch.log_rows.is_empty();
+        let holds_up_sealing = !self.sealed.is_empty() && self.logs.sealer.has_due();
+        if changes.is_empty() && !renew && !holds_up_sealing {
             // Skip the transaction, because there is nothing to save. The batch had, for example, only an unchanged
             // heartbeat, a repeated event or a publisher confirm.
             self.after_save(changes).await;
-            return Ok(());
+        } else {
+            self.save(changes, inputs).await?;
         }
-        self.save(changes, inputs).await
+        writer_busy(began.elapsed().saturating_sub(self.store_time), self.store_time);
+        Ok(if is_gathered { NextOutput::CanWait } else { NextOutput::AtOnce })
     }
 
     /// Answers what the core wants to know from the store, and adds what it wants to store to the batch.
@@ -182,9 +208,13 @@ impl Writer {
     }
 
     /// Called when this coordinator stops leading. Deletes the outbox messages that the broker has confirmed, so that
-    /// the next leader does not publish them again.
+    /// the next leader does not publish them again, and saves the chunks that are ready.
     pub(crate) async fn end(&mut self) -> Result<(), StoreError> {
-        if self.confirmed.is_empty() { Ok(()) } else { self.save(Changes::default(), 0).await }
+        if self.confirmed.is_empty() && self.sealed.is_empty() {
+            Ok(())
+        } else {
+            self.save(Changes::default(), 0).await
+        }
     }
 
     /// How long until the core wants to be woken.
@@ -260,6 +290,7 @@ impl Writer {
                 self.logs.close(&claim, *gap, &mut self.counters.change, &mut changes.batch);
                 self.shared.feed.hide(&claim);
                 self.copies.close(&claim);
+                self.gatherers.remove(&claim);
             }
             Entry::Followed { run, execution, attempt, log, .. } => {
                 let claim = AttemptId { run: *run, execution: *execution, attempt: *attempt };
@@ -269,8 +300,8 @@ impl Writer {
             Entry::Accepted { run, execution, attempt, .. } => {
                 claimed = self.early.take(&AttemptId { run: *run, execution: *execution, attempt: *attempt });
             }
-            Entry::Joined { .. } | Entry::WorkerReturned { .. } | Entry::LeaseEnded { .. } => {
-                changes.workers_changed = true;
+            Entry::Joined { worker, .. } | Entry::WorkerReturned { worker } | Entry::LeaseEnded { worker } => {
+                changes.workers.insert(worker.clone());
             }
             Entry::Submitted { .. }
             | Entry::CancelAsked { .. }
@@ -301,7 +332,6 @@ impl Writer {
             | Entry::RebuildStarted { .. } => {}
         }
         self.usage.note(&entry);
-        changes.drop_superseded(&entry);
         self.counters.seq += 1;
         changes.batch.entries.push(JournalRow { seq: self.counters.seq, at_ms: self.now, entry });
         claimed

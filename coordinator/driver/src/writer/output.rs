@@ -3,20 +3,28 @@
 use longshore_core::OutputCheck;
 use longshore_core::journal::Input;
 use longshore_protocol::event::AttemptId;
-use longshore_protocol::output::{OutputMessage, Segment, Stream};
+use longshore_protocol::output::{GATHER_BYTES_MAX, OutputMessage, Segment, Stream};
 
 use super::changes::Changes;
+use super::gathering::Gatherer;
 use super::{Writer, count_fenced};
 
 /// An attempt's output can arrive before the event that says which worker claimed the attempt. The writer remembers up
 /// to this many such attempts, to request their output again at once. The output of any further attempts arrives a few
 /// ticks later, when the core notices that output is missing and requests it.
-const EARLY_MAX: usize = 1_024;
+const EARLY_MAX: usize = 65_536;
 
 impl Writer {
     pub(super) fn output(&mut self, message: OutputMessage, changes: &mut Changes) {
-        let OutputMessage { worker, incarnation, claim, runs, partial } = message;
-        match self.core.check_output(&worker, incarnation, &claim) {
+        let OutputMessage { worker, incarnation, claim, runs, partial, followed } = message;
+        let check = self.core.check_output(&worker, incarnation, &claim);
+        let is_gathered = followed.filter(|_| check == OutputCheck::Current).is_some_and(|followed| {
+            !self.check_gathering(&claim, Gatherer::new(worker, incarnation, followed), changes)
+        });
+        // A worker does not hold back this much, so its step prints fast and may be waiting for room in its spool.
+        let is_bulk = runs.iter().map(|run| run.weight() as u64).sum::<u64>() >= GATHER_BYTES_MAX;
+        changes.has_urgent_output |= is_bulk || !is_gathered;
+        match check {
             OutputCheck::Current => self.store_output(claim, runs, partial, changes),
             OutputCheck::Early => {
                 metrics::counter!("longshore_output_early_total").increment(1);

@@ -1,9 +1,7 @@
 //! Handles the results of the background tasks.
 
 use longshore_core::journal::Input;
-use longshore_protocol::event::AttemptId;
-use longshore_storage::logs::chunks::{ChunkError, Sealed};
-use longshore_storage::store::batch::{ChunkRow, OutboxAbout};
+use longshore_storage::store::batch::OutboxAbout;
 
 use super::Writer;
 use super::changes::Changes;
@@ -12,8 +10,10 @@ use crate::inputs::{LogPiece, TaskResult};
 impl Writer {
     pub(super) fn report(&mut self, report: TaskResult, changes: &mut Changes) {
         match report {
-            TaskResult::Confirmed { id, about } => {
-                self.published(id, &about);
+            TaskResult::Confirmed(messages) => {
+                for (id, about) in messages {
+                    self.published(id, &about);
+                }
             }
             TaskResult::Returned { id, about } => {
                 if self.published(id, &about) {
@@ -31,8 +31,9 @@ impl Writer {
             TaskResult::Compared { comparison, obstacle } => {
                 self.apply(&Input::Compared { comparison, obstacle }, changes);
             }
-            TaskResult::Rows { by, answer } => self.apply(&Input::Rows { by, answer }, changes),
-            TaskResult::Sealed { claim, chunks } => self.sealed(&claim, chunks, changes),
+            TaskResult::Rows { by, answer } => self.apply_with_workers(Input::Rows { by, answer }, changes),
+            TaskResult::Sealed(results) => self.sealed.push(results),
+            TaskResult::Followed(runs) => self.newly_followed(runs, changes),
             TaskResult::Documents { changes: documents, reply } => {
                 changes.batch.documents.extend(documents);
                 changes.replies.saved.push(reply);
@@ -65,19 +66,5 @@ impl Writer {
         if let (Some(added), Some(whole)) = (self.logs.add(&claim, segments), whole) {
             self.apply(&Input::LogCopied { claim, stored: added.stored, whole }, changes);
         }
-    }
-
-    fn sealed(
-        &mut self,
-        claim: &AttemptId,
-        chunks: Result<Vec<(ChunkRow, Sealed)>, ChunkError>,
-        changes: &mut Changes,
-    ) {
-        let chunks = chunks.unwrap_or_else(|error| {
-            tracing::error!(%error, run = %claim.run, "cannot seal a log; it stays open");
-            Vec::new()
-        });
-        self.logs.sealed(claim, &chunks);
-        changes.batch.chunks.extend(chunks.into_iter().map(|(chunk, _)| chunk));
     }
 }

@@ -5,9 +5,12 @@ use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
 use longshore_core::journal::Entry;
+use longshore_core::view::StepView;
 use longshore_protocol::RunId;
 use longshore_protocol::broker::Delivery;
+use longshore_protocol::event::AttemptId;
 use longshore_protocol::output::Stream;
+use longshore_storage::logs::seal::seal;
 use longshore_storage::store::StoreError;
 use longshore_storage::store::batch::{Batch, RunRow, StepRow};
 use longshore_storage::store::recover::JournalRow;
@@ -27,16 +30,21 @@ impl Writer {
         let turns = Turns::record(&*self.shared.store, &mut changes.batch).await?;
         self.add_deliveries(&mut changes, turns);
         self.add_statuses(&mut changes);
+        for results in std::mem::take(&mut self.sealed) {
+            changes.batch.chunks.extend(self.logs.sealer.finish(results));
+        }
         // Delete expired documents only when documents are written, because only then can their table grow.
         changes.batch.expire_documents = (!changes.batch.documents.is_empty()).then_some(self.now);
         changes.batch.outbox_done = std::mem::take(&mut self.confirmed);
         let begun = ClockReading::now();
         self.shared.store.save(self.epoch, &changes.batch).await?;
         self.last_save = Instant::now();
+        self.store_time += begun.elapsed();
         self.shared.leader_lease.renew(begun);
         metrics::histogram!("longshore_store_commit_seconds").record(begun.elapsed());
         metrics::histogram!("longshore_store_batch_inputs").record(inputs as f64);
         self.share_records(&mut changes).await;
+        self.forget_lost_workers(&changes.batch);
         self.after_save(changes).await;
         Ok(())
     }
@@ -82,8 +90,9 @@ impl Writer {
         }
         metrics::counter!("longshore_log_chunks_total").increment(changes.batch.chunks.len() as u64);
         for row in &changes.batch.entries {
-            self.count_entry(row, &changes.batch);
+            self.count_entry(row);
         }
+        count_starts(&changes.batch);
         self.move_rows_on(&mut changes);
         for run in &changes.done {
             self.forget(*run);
@@ -92,6 +101,8 @@ impl Writer {
         self.copies.start(&self.shared, &self.tasks);
         if changes.workers_changed {
             self.update_gauges();
+        } else if !changes.workers.is_empty() {
+            self.update_workers(&changes.workers);
         }
         ack(changes.acks).await;
     }
@@ -116,22 +127,20 @@ impl Writer {
         let batch = &changes.batch;
         let steps = batch.steps.iter().map(|row| row.run).chain(batch.results.iter().map(|row| row.run));
         let runs = batch.runs.iter().map(|row| row.summary.run);
-        let log_rows = batch.log_rows.iter().map(|row| row.claim.run);
-        let log_ends = batch.log_ends.iter().map(|end| end.claim.run);
-        let partials = changes.partials.iter().map(|claim| claim.run);
-        let changed: BTreeSet<RunId> = steps.chain(runs).chain(log_rows).chain(log_ends).chain(partials).collect();
+        // Each log that has new rows also has a new end.
+        let logs = batch.log_ends.iter().map(|end| &end.claim).chain(&changes.partials);
+        let changed: BTreeSet<RunId> = steps.chain(runs).chain(logs.clone().map(|claim| claim.run)).collect();
+        let executions =
+            views(batch).flat_map(|view| view.rebuilds.iter().map(|it| it.execution).chain([view.execution]));
+        self.shared.feed.logs_saved(logs.map(|claim| claim.execution).chain(executions));
+        self.shared.feed.first_steps.saved(&batch.steps);
         self.shared.feed.saved(changed);
     }
 
-    fn count_entry(&self, row: &JournalRow, batch: &Batch) {
+    fn count_entry(&self, row: &JournalRow) {
         entry_saved(&row.entry);
         if let Some(waited) = self.core.waited(&row.entry, row.at_ms) {
             attempt_waited(&waited);
-        }
-        if let Entry::Started { execution, attempt, .. } = &row.entry {
-            let views = batch.steps.iter().map(|step| &step.view).chain(batch.results.iter().map(|row| &row.view.view));
-            let attempts = views.filter(|view| view.execution == *execution).flat_map(|view| &view.attempts);
-            attempts.filter(|view| view.attempt == *attempt).for_each(attempt_started);
         }
     }
 
@@ -142,25 +151,41 @@ impl Writer {
         // Remove the run's attempts from `early`, the bounded set of attempts whose output arrived before a worker
         // claimed them. Otherwise, attempts that are never claimed would fill the set, and the early output of other
         // attempts could no longer be requested again at once.
-        self.early.retain(|early| early.run != run);
+        self.early.extract_if(AttemptId::all_of(run), |_| true).for_each(drop);
         self.open_steps.forget(run);
         self.usage.forget(run);
     }
 
-    /// Starts tasks that move log lines from the database into chunk files, for each log that has enough lines for a
-    /// chunk.
+    /// Starts tasks that seal the logs which are due.
     fn seal_logs(&mut self) {
-        for order in self.logs.to_seal() {
+        while let Some(orders) = self.logs.sealer.next_task() {
             let store = self.shared.store.clone();
             let files = self.shared.chunks.clone();
             let reports = self.tasks.reports.clone();
             self.tasks.spawn(async move {
-                let chunks = files.seal(&*store, &order).await;
-                // Ignore a send error, which means that this coordinator has stopped leading. The log stays open,
-                // and the next leader moves its lines into chunk files.
-                drop(reports.send(TaskResult::Sealed { claim: order.claim, chunks }).await);
+                let results = seal(&*store, &files, orders).await;
+                // Ignore a send error, which means that this coordinator has stopped leading. The lines stay in their
+                // rows, where readers find them too.
+                drop(reports.send(TaskResult::Sealed(results)).await);
             });
         }
+    }
+}
+
+/// The changed views of steps, with those of data rows.
+fn views(batch: &Batch) -> impl Iterator<Item = &StepView> {
+    batch.steps.iter().map(|step| &step.view).chain(batch.results.iter().map(|row| &row.view.view))
+}
+
+/// Records the metrics of the attempts that a batch has started.
+fn count_starts(batch: &Batch) {
+    let start = |row: &JournalRow| match row.entry {
+        Entry::Started { execution, attempt, .. } => Some((execution, attempt)),
+        _ => None,
+    };
+    let started: BTreeSet<_> = batch.entries.iter().filter_map(start).collect();
+    for view in views(batch) {
+        view.attempts.iter().filter(|it| started.contains(&(view.execution, it.attempt))).for_each(attempt_started);
     }
 }
 

@@ -1,6 +1,7 @@
 //! Sends secrets to the workers that the core names, encrypted with each worker's public key (P29).
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 use longshore_core::journal::{Effect, SecretsWanted};
 use longshore_documents::accounts::WorkerPass;
@@ -23,6 +24,7 @@ impl Writer {
     pub(super) async fn send_secrets(&mut self, changes: &mut Changes) -> Result<(), StoreError> {
         // Cache the lookups, because the instances of a matrix request the same secrets.
         let mut found: BTreeMap<(String, String), Found> = BTreeMap::new();
+        let mut refusals: BTreeMap<(RunId, String), Option<String>> = BTreeMap::new();
         for SecretsWanted { worker, incarnation, key, claim, tenant, names } in std::mem::take(&mut changes.secrets) {
             let mut values = Vec::new();
             // P33: with `strict_workers`, send secrets only to a worker that has a pass, which records that it has
@@ -37,7 +39,11 @@ impl Writer {
                 continue;
             }
             for name in names {
-                if let Some(reason) = self.why_not(claim.run, &tenant, &name).await? {
+                let refusal = match refusals.entry((claim.run, name.clone())) {
+                    Entry::Occupied(known) => known.into_mut(),
+                    Entry::Vacant(unknown) => unknown.insert(self.why_not(claim.run, &tenant, &name).await?),
+                };
+                if let Some(reason) = refusal.clone() {
                     values.push(Err(reason));
                     continue;
                 }

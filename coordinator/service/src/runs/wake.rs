@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use longshore_protocol::RunId;
+use longshore_driver::feed::Feed;
 use longshore_protocol::process::watch;
+use longshore_protocol::{ExecutionId, RunId};
 use longshore_storage::history::History;
 use tokio_util::sync::CancellationToken;
 
@@ -26,6 +27,11 @@ pub(super) struct OtherProcess {
 }
 
 impl Wake {
+    /// From now on, ignores the changes that do not concern one execution's logs. Call this before reading those logs.
+    pub fn narrow_to_log(&mut self, feed: &Feed, execution: ExecutionId) {
+        self.saved = feed.subscribe_log(execution);
+    }
+
     /// Waits until the run may have changed. Returns `false` when this process, or the process that executes the run,
     /// exits. The client then reconnects and resumes.
     pub async fn wait(&mut self) -> bool {
