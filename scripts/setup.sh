@@ -121,7 +121,6 @@ END
     if [ "$1" = forge ]; then echo 'have git-lfs        | git-lfs'; fi
     if [[ $1 =~ ^(security|forge|compose)$ ]]; then echo 'have ssh            | openssh-client'; fi
     if [ "$1" = hosts ]; then printf '%s\n' 'have faketime | faketime' 'have node | nodejs' 'have strace | strace'; fi
-    if [ "$1" = bench ]; then echo 'have faketime | faketime'; fi
     if [ "$1" = packages ]; then echo 'have systemd-analyze| systemd'; fi
     if [ "$1" = web ]; then printf '%s\n' 'have mvn | maven' 'have javac | default-jdk-headless'; fi
     if [ "$1" = kernel ]; then printf '%s\n' 'have qemu-system-x86_64 | qemu-system-x86' 'have mke2fs | e2fsprogs'; fi
@@ -144,6 +143,7 @@ END
     fi
     if [ "$1" = bench ]; then cat <<'END'
 have perf           | linux-perf
+have faketime       | faketime
 have xargs          | findutils
 END
     fi

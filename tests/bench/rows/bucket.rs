@@ -29,11 +29,19 @@ const TIME: Figure = Figure {
 };
 
 pub(crate) struct ThroughBucket {
-    ours: Counted,
-    baseline: Counted,
+    sender: Testbed,
+    receiver: Testbed,
+    s3: S3Server,
     bytes: u64,
-    image: &'static str,
-    _s3: S3Server,
+}
+
+impl ThroughBucket {
+    async fn run(&self, side: Side) -> Result<Vec<f64>> {
+        let fleet = Counted::start(&self.sender, &self.receiver, &self.s3, side).await;
+        let values = fleet.measure(self.sender.image, self.bytes).await;
+        fleet.stop().await;
+        values
+    }
 }
 
 /// A fleet of two hosts whose coordinator has a counting proxy on each side.
@@ -90,23 +98,16 @@ impl Row for ThroughBucket {
     const IS_LONG: bool = true;
 
     async fn set_up(testbed: &Testbed) -> Result<Self> {
-        let receiver = testbed.second().await?;
-        let s3 = S3Server::start().await;
-        Ok(Self {
-            ours: Counted::start(testbed, &receiver, &s3, Side::Ours).await,
-            baseline: Counted::start(testbed, &receiver, &s3, Side::Baseline).await,
-            bytes: testbed.size(1_000_000_000, 40_000_000),
-            image: testbed.image,
-            _s3: s3,
-        })
+        let bytes = testbed.size(1_000_000_000, 40_000_000);
+        Ok(Self { sender: testbed.clone(), receiver: testbed.second().await?, s3: S3Server::start().await, bytes })
     }
 
     async fn ours(&mut self) -> Result<Vec<f64>> {
-        self.ours.measure(self.image, self.bytes).await
+        self.run(Side::Ours).await
     }
 
     async fn baseline(&mut self) -> Result<Vec<f64>> {
-        self.baseline.measure(self.image, self.bytes).await
+        self.run(Side::Baseline).await
     }
 
     fn settings(&self) -> String {
@@ -120,8 +121,6 @@ impl Row for ThroughBucket {
     }
 
     async fn finish(self) -> Result<()> {
-        self.ours.stop().await;
-        self.baseline.stop().await;
         Ok(())
     }
 }
