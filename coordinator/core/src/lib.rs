@@ -25,6 +25,7 @@ mod decide;
 mod fleet;
 pub mod journal;
 pub mod lineage;
+mod lost_workers;
 mod schedule;
 mod state;
 pub mod view;
@@ -32,5 +33,6 @@ pub mod why;
 
 pub use config::CoreConfig;
 pub use decide::{Core, Decision, Fenced, NotRetried, OutputCheck};
+pub use lost_workers::LOST_WORKERS_KEPT;
 pub use schedule::WEIGHT_MAX;
 pub use state::{Illegal, JournalState};

@@ -6,11 +6,18 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use futures_util::StreamExt as _;
+use longshore_core::LOST_WORKERS_KEPT;
 use longshore_driver::retention::{KeptRun, Named, References, Retention, add_blobs, garbage_of};
 use longshore_protocol::{BlobHash, RunId, SnapshotId};
 use longshore_storage::blobs::{BlobError, BlobKind, Blobs, StoredBlob};
+use longshore_storage::store::Store as _;
+use longshore_storage::store::batch::Batch;
+use longshore_storage::store::recover::JournalRow;
+use longshore_storage::store::sqlite::SqliteStore;
 use longshore_wire::retention::Garbage;
 use serde_json::json;
+
+use crate::support::{Fleet, ScriptedWorker};
 
 fn hash(text: &str) -> BlobHash {
     BlobHash::of(text.as_bytes())
@@ -182,4 +189,33 @@ async fn blobs_have_one_owner_and_layers_cannot_fill_the_disk() {
         assert_eq!(blobs.claim(database).await.unwrap(), owns);
     }
     assert!(matches!(blobs.check_room_for_layer(1 << 60).await, Err(BlobError::NoRoom)));
+}
+
+/// A second `Joined` entry for the same start would make the journal illegal for an older standby (P10).
+#[tokio::test]
+async fn a_forgotten_worker_that_returns_is_recognized() {
+    let mut fleet = Fleet::stopped(|_| {});
+    let hello = json!({ "engine": "e", "pool": "default", "slots": 1, "version": "0", "host": "h", "records": [] });
+    let journal = (0..LOST_WORKERS_KEPT + 2).flat_map(|number| {
+        let worker = format!("w{number}");
+        let joined =
+            json!({ "type": "joined", "worker": worker, "incarnation": { "start": 1, "nonce": 7 }, "hello": hello });
+        [joined, json!({ "type": "lease_ended", "worker": worker })]
+    });
+    let row = |(seq, entry)| JournalRow { seq, at_ms: seq, entry: serde_json::from_value(entry).unwrap() };
+    let store = SqliteStore::open(&fleet.file()).await.unwrap();
+    let epoch = store.take_epoch("t").await.unwrap().unwrap();
+    store.save(epoch, &Batch { entries: (1..).zip(journal).map(row).collect(), ..Batch::default() }).await.unwrap();
+    store.release_epoch(epoch).await.unwrap();
+    fleet.restart().await;
+
+    // The worker's `hello` names the start that the journal has. The new worker's is handled after it.
+    let _returned = ScriptedWorker::join(&fleet, "w0").await;
+    fleet.idle_worker("new", 1).await;
+    let journal = store.journal_of_workers().await.unwrap().into_iter().skip(2 * (LOST_WORKERS_KEPT + 2));
+    let added: Vec<_> = journal.map(|row| format!("{} of {}", row.entry.word(), row.entry.subject())).collect();
+    assert_eq!(added, ["heard of worker w0", "joined of worker new", "heard of worker new"]);
+    let listed = fleet.get("/v1/workers").await.1.to_string();
+    assert!(listed.contains(r#""w2""#) && !listed.contains(r#""w1""#));
+    fleet.stop().await;
 }

@@ -126,6 +126,11 @@ impl Transfers {
         }
     }
 
+    /// The workers that have fetched a snapshot which an open run uses.
+    pub(crate) fn with_fetched_copies(&self) -> impl Iterator<Item = &WorkerId> {
+        self.snapshots.values().flat_map(|copies| &copies.fetched)
+    }
+
     pub(crate) fn get(&self, snapshot: &SnapshotId) -> Option<&Copies> {
         self.snapshots.get(snapshot)
     }

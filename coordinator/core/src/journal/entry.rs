@@ -360,6 +360,17 @@ impl Entry {
         self.about().map(|(run, _)| run)
     }
 
+    /// The entry's worker; `None` if it is about a run.
+    pub fn worker(&self) -> Option<&WorkerId> {
+        match self {
+            Self::EventsProcessed { worker, .. }
+            | Self::Joined { worker, .. }
+            | Self::WorkerReturned { worker }
+            | Self::LeaseEnded { worker } => Some(worker),
+            _ => None,
+        }
+    }
+
     /// The entry's step, if it is about one.
     pub fn execution(&self) -> Option<ExecutionId> {
         self.about()?.1
@@ -411,12 +422,9 @@ impl Entry {
 
     /// The entry's run or worker, for messages.
     pub fn subject(&self) -> String {
-        match self {
-            Self::EventsProcessed { worker, .. }
-            | Self::Joined { worker, .. }
-            | Self::WorkerReturned { worker }
-            | Self::LeaseEnded { worker } => format!("worker {worker}"),
-            _ => self.run().map_or_default(|run| format!("run {run}")),
+        match self.worker() {
+            Some(worker) => format!("worker {worker}"),
+            None => self.run().map_or_default(|run| format!("run {run}")),
         }
     }
 }

@@ -47,7 +47,7 @@ use self::steps::Steps;
 pub(crate) use self::steps::{in_same_row, is_of_row, member_of, of_opening};
 use super::journal::{End, ImageName, Millis, RunOutcome};
 
-/// Every run in memory, and every worker that ever joined.
+/// The runs and workers that are in memory: all open runs and live workers, and some others.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct JournalState {
     pub(crate) runs: BTreeMap<RunId, Run>,
