@@ -59,10 +59,8 @@ impl Service {
         if self.policy().await?.pools.is_empty() && !tenant.starts_with(FORK_TENANTS) {
             return Ok(());
         }
-        match self.store.entries_to_recall(run).await?.into_iter().next() {
-            Some((_, Entry::Submitted { tenant, pipeline, .. })) => {
-                self.check_policy(&tenant, &pipeline, by_step).await
-            }
+        match self.store.first_entry(run).await? {
+            Some(Entry::Submitted { tenant, pipeline, .. }) => self.check_policy(&tenant, &pipeline, by_step).await,
             _ => Ok(()),
         }
     }
