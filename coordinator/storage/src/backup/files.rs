@@ -51,7 +51,13 @@ pub(super) async fn save(from: &Place, to: &Path) -> io::Result<(Copied, BTreeSe
             let Some((pieces, _)) = bucket.read(&name).await? else { continue };
             let (draft, place) = draft_of(to, name.as_ref())?;
             let mut file = tokio::fs::File::create(&draft).await.map_err(at(&draft))?;
-            tokio::io::copy_buf(&mut StreamReader::new(pieces), &mut file).await.map_err(at(&place))?;
+            let written = tokio::io::copy_buf(&mut StreamReader::new(pieces), &mut file).await;
+            if written.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::InvalidData) {
+                tracing::warn!(name, "a blob does not have its hash, and is left out");
+                fs::remove_file(draft)?;
+                continue;
+            }
+            written.map_err(at(&place))?;
             file.flush().await?;
             fs::rename(draft, place)?;
         }
