@@ -19,7 +19,8 @@ impl Service {
     pub async fn snapshots(&self, caller: &Caller) -> Result<SnapshotList, ServiceError> {
         let views = self.command(|reply| Request::Snapshots { reply }).await?;
         let ids: Vec<_> = views.iter().map(|view| view.snapshot.clone()).collect();
-        let mut kept = self.collector()?.keepers(&ids, |run| caller.sees(&run.tenant)).await?;
+        let mut kept = self.collector()?.keepers(&ids, caller.only()).await?;
+        kept.retain(|_, _| caller.repositories.is_none());
         let snapshots = views.into_iter().map(|view| ListedSnapshot { kept_by: kept.remove(&view.snapshot), view });
         let snapshots = snapshots.filter(|listed| listed.kept_by.is_some() || caller.only().is_none()).collect();
         Ok(SnapshotList { snapshots })

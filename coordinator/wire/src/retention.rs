@@ -43,8 +43,11 @@ pub struct KeptSnapshot {
 /// What a cleanup deletes: the response to `POST /v1/gc`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Garbage {
-    /// Runs, with their journal entries, logs and cache records.
+    /// Runs, with their journal entries, logs and cache records. A fleet lists only the first 10,000 that it deletes.
     pub runs: Vec<RunSummary>,
+    /// How many more runs are deleted than `runs` lists.
+    #[serde(default)]
+    pub more_runs: u64,
     /// The snapshots that are deleted because no remaining run refers to them. Only the first 10,000 are listed.
     pub snapshots: BTreeMap<SnapshotId, KeptSnapshot>,
     /// How many more snapshots are deleted than `snapshots` lists.

@@ -65,7 +65,7 @@ fn text(Collected { garbage, caches, built_images, interrupted, .. }: &Collected
     if garbage.bytes > 0 {
         parts.push(format!(
             "{} and {} ({})",
-            counted(garbage.runs.len() as u64, "run"),
+            counted(garbage.runs.len() as u64 + garbage.more_runs, "run"),
             counted(garbage.blobs, "blob"),
             bytes(garbage.bytes)
         ));

@@ -1,6 +1,7 @@
 //! Deletes a fleet's old runs and its unused snapshots and blobs. It reads the store by itself, and asks the writer for
 //! every change.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,25 +10,36 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use longshore_core::journal::Millis;
 use longshore_core::view::RunSummary;
-use longshore_documents::repositories::CacheEntries;
 use longshore_protocol::process::wall_ms;
-use longshore_protocol::{RunId, SnapshotId, WorkerId};
+use longshore_protocol::{RunId, SnapshotId};
 use longshore_storage::store::StoreError;
+use longshore_storage::store::cleanup::Expiry;
+use longshore_storage::store::runs::Cursor;
+use longshore_wire::repositories::tenant_of_repository;
 use longshore_wire::retention::{Garbage, KeptSnapshot};
 use tokio::sync::{Mutex, Notify};
 use tokio::time::Instant;
 
+use super::expiry::{ExpiredRuns, expiry};
+use super::in_use::InUse;
 use super::inventory::Inventory;
 use super::own_runs::{CleanupError, OwnRuns};
-use super::plan::{Retention, add_blobs, add_recent_blobs, garbage_of};
-use super::queues;
-use super::references::References;
+use super::plan::Retention;
+use super::record::record;
+use super::release::Pass;
+use super::scan::{Found, Scan};
+use super::{queues, sweep};
 use crate::leadership::while_leading;
-use crate::request::Request;
 
-/// The time between two cleanups, unless a retention period is shorter. Each cleanup lists all runs and blobs.
+/// The time between two cleanups, unless a retention period is shorter.
 const INTERVAL_MS: u64 = 10 * 60 * 1000;
 const INTERVAL_MIN_MS: u64 = 1000;
+
+/// How often the runs that have ended are recorded. Until then, each search has to read them.
+const RECORD_INTERVAL: Duration = Duration::from_secs(10);
+
+/// How many snapshots are looked up in the index at a time.
+const SNAPSHOTS_MAX: usize = 1000;
 
 /// The cleanup function of a coordinator that shares its state directory with the machine's local runs. The function's
 /// last argument selects a dry run.
@@ -48,24 +60,26 @@ pub struct Collector {
     has_deleted: AtomicBool,
 }
 
-/// What earlier cleanups have read and done, so that later cleanups need not repeat the work.
-#[derive(Default)]
+/// What a cleanup leaves for the next one.
 struct Known {
+    /// The local runs that have been read. On a fleet, this stays empty.
     runs: Inventory,
-    /// The workers whose queues were deleted, each with the time at which its lease ended.
-    queues: BTreeSet<(WorkerId, Millis)>,
+    /// The folder of the blob store with which the next sweep begins.
+    next_folder: u8,
 }
 
 impl Collector {
     /// Creates a collector. If `shared_cleanup` is given, it replaces the fleet's cleanup.
     pub fn new(retention: Retention, own: OwnRuns, shared_cleanup: Option<SharedCleanup>) -> Self {
-        Self { retention, own, shared_cleanup, known: Mutex::default(), has_deleted: AtomicBool::new(false) }
+        let known = Known { runs: Inventory::default(), next_folder: sweep::first_folder(wall_ms(), INTERVAL_MS) };
+        Self { retention, own, shared_cleanup, known: Mutex::new(known), has_deleted: AtomicBool::new(false) }
     }
 
-    /// Cleans up periodically while this coordinator leads. Never returns.
+    /// Records runs and cleans up periodically while this coordinator leads. Never returns.
     pub async fn run(&self) {
-        let Retention { keep_ms, uploads_ms, queues_ms, .. } = self.retention;
-        let interval = keep_ms.unwrap_or(u64::MAX).min(uploads_ms).min(queues_ms).clamp(INTERVAL_MIN_MS, INTERVAL_MS);
+        let Retention { keep_ms, sandboxes_ms, uploads_ms, queues_ms, .. } = self.retention;
+        let shortest = keep_ms.into_iter().chain(sandboxes_ms).fold(uploads_ms.min(queues_ms), u64::min);
+        let interval = shortest.clamp(INTERVAL_MIN_MS, INTERVAL_MS);
         // Keep one schedule across changes of leadership. If the timer restarted each time, frequent changes could
         // postpone the cleanup for ever.
         let started = Instant::now();
@@ -77,23 +91,39 @@ impl Collector {
                 due.notify_waiters();
             }
         });
-        // Do not cancel a running cleanup when this coordinator stops leading. Cancelling between the deletion of a run
-        // and the removal of its log files would leak the files. Instead, the cleanup stops at its next request to the
-        // writer.
+        // Do not cancel a running cleanup when this coordinator stops leading. Cancelling between the deletion of a local
+        // run and the removal of its log files would leak the files. Instead, the cleanup stops at its next request to
+        // the writer.
         let cleanups = async {
             loop {
                 due.notified().await;
                 self.collect_and_log().await;
             }
         };
-        futures_util::future::join(timer, cleanups).await;
+        let recording = while_leading(self.own.leading.clone(), |_| self.keep_recording());
+        futures_util::future::join3(timer, cleanups, recording).await;
+    }
+
+    async fn keep_recording(&self) {
+        if self.shared_cleanup.is_some() {
+            return std::future::pending().await;
+        }
+        loop {
+            tokio::time::sleep(RECORD_INTERVAL).await;
+            let _no_cleanup = self.known.lock().await;
+            if let Err(error) = record(&self.own).await {
+                tracing::warn!(%error, "cannot record what the finished runs refer to");
+            }
+        }
     }
 
     /// Cleans up now, and logs the result instead of returning it.
     pub(crate) async fn collect_and_log(&self) {
         match self.collect(false).await {
             Ok(Garbage { bytes: 0, .. }) => {}
-            Ok(Garbage { runs, blobs, bytes, .. }) => tracing::info!(runs = runs.len(), blobs, bytes, "cleaned up"),
+            Ok(Garbage { runs, more_runs, blobs, bytes, .. }) => {
+                tracing::info!(runs = runs.len() as u64 + more_runs, blobs, bytes, "cleaned up");
+            }
             Err(error) => tracing::warn!(%error, "cannot clean up"),
         }
     }
@@ -117,67 +147,42 @@ impl Collector {
         if let Some(SharedCleanup(collect)) = &self.shared_cleanup {
             return collect(&self.own, &mut known.runs, dry_run).await;
         }
-        // A blob is first uploaded, then used by an unfinished run, and finally referred to by a stored record. Check
-        // these stages in the same order, so that a blob that moves to the next stage meanwhile is not missed.
         let now = wall_ms();
-        let store = &*self.own.shared.store;
-        let blobs = &self.own.shared.blobs;
-        let inventory = &mut known.runs;
-        inventory.begin().await?;
-        inventory.references.list(blobs).await?;
-        let mut in_use = self.own.ask(|reply| Request::BlobsInUse { reply }).await?;
-        in_use.extend(CacheEntries::blobs(store, now).await?);
-        let (mut runs, mut all_read) = inventory.of_store(store).await?;
-        let pins: BTreeSet<RunId> = store.pinned().await?.into_iter().collect();
-        let is_protected = |run: &RunSummary| run.outcome.is_none() || run.detached || pins.contains(&run.run);
-        let planned: BTreeMap<_, _> = runs.iter().map(|run| (run.summary.run, &run.summary)).collect();
-        let mut deleted = BTreeSet::new();
-        for run in self.retention.expired(&runs, is_protected, &mut inventory.references, now).await? {
-            match if dry_run { Ok(true) } else { self.delete(planned[&run]).await } {
-                Ok(is_gone) => deleted.extend(is_gone.then_some(run)),
-                // Despite the error, finish cleaning up after the runs that are already deleted. A later cleanup would
-                // not know about their snapshots.
-                Err(error) if !deleted.is_empty() => {
-                    tracing::warn!(%run, %error, "cannot delete a run");
-                    break;
-                }
-                Err(error) => return Err(error),
+        let own = &self.own;
+        record(own).await?;
+        let expiry = expiry(own, &self.retention, now).await?;
+        let mut pass = Pass {
+            own,
+            dry_run,
+            uploaded_before: self.retention.uploaded_before(now),
+            as_if_deleted: if dry_run { expiry.clone() } else { Expiry::default() },
+            last_end: 0,
+            in_use: InUse::default(),
+            garbage: Garbage::default(),
+        };
+        let mut expired = ExpiredRuns::new(own, &expiry);
+        if dry_run {
+            while let Some(runs) = expired.next().await? {
+                let ids: Vec<RunId> = runs.iter().map(|run| run.summary.run).collect();
+                pass.count_runs(runs);
+                pass.remove_unneeded(&ids).await?;
+            }
+        } else {
+            while let Some(runs) = expired.delete_next().await? {
+                self.has_deleted.fetch_or(!runs.is_empty(), Ordering::Relaxed);
+                pass.count_runs(runs);
             }
         }
-        if !dry_run && !deleted.is_empty() {
-            // Read the remaining runs again. One of them may have reused the outputs of a deleted run just before the
-            // deletion.
-            match inventory.of_store(store).await {
-                Ok((staying, true)) => {
-                    runs.retain(|run| deleted.contains(&run.summary.run));
-                    runs.extend(staying);
-                }
-                Ok((_, false)) | Err(_) => all_read = false,
-            }
-        }
-        let references = &mut inventory.references;
-        let mut garbage = garbage_of(&runs, &deleted, references).await?;
+        pass.release_deleted().await?;
+        let next_folder = pass.sweep(known.next_folder).await?;
         if !dry_run {
-            self.remove_snapshots(references).await?;
-            blobs.remove_abandoned_uploads().await?;
+            known.next_folder = next_folder;
+            own.shared.blobs.remove_abandoned_uploads().await?;
         }
-        if all_read {
-            add_blobs(
-                &mut garbage,
-                references,
-                self.retention.uploaded_before(now),
-                &in_use,
-                (!dry_run).then_some(blobs),
-            )
-            .await?;
-            if blobs.is_disk_low().await {
-                let removed_before = self.retention.uploaded_before(now);
-                add_recent_blobs(&mut garbage, references, removed_before, &runs, &in_use, (!dry_run).then_some(blobs))
-                    .await?;
-            }
-        }
-        let pinned = runs.into_iter().map(|run| run.summary).filter(|run| pins.contains(&run.run)).collect();
-        Ok(Garbage { workers: self.delete_queues(&mut known, now, dry_run).await?, pinned, ..garbage })
+        let workers = queues::delete_lost(own, now.saturating_sub(self.retention.queues_ms), dry_run).await?;
+        // The report lists the newest runs first.
+        pass.garbage.runs.sort_by_key(|run| Reverse(Cursor::at(run)));
+        Ok(Garbage { workers, pinned: own.shared.store.pinned_runs().await?, ..pass.garbage })
     }
 
     /// Pins or unpins a run. Returns `false` if the run was deleted meanwhile.
@@ -185,59 +190,44 @@ impl Collector {
         self.own.pin(run, pinned).await
     }
 
-    /// Finds the newest run that refers to each of these snapshots. Only runs that the filter `sees` accepts are
-    /// considered.
+    /// Finds the newest run that refers to each of these snapshots. With `tenant`, only that tenant's runs and those of
+    /// its repositories' forks are considered.
     pub async fn keepers(
         &self,
         snapshots: &[SnapshotId],
-        sees: impl Fn(&RunSummary) -> bool,
+        tenant: Option<&str>,
     ) -> Result<BTreeMap<SnapshotId, KeptSnapshot>, StoreError> {
-        let inventory = &mut self.known.lock().await.runs;
-        inventory.begin().await?;
-        let (mut runs, _) = match &self.own.shared.history {
-            Some(history) => inventory.of_history(history).await?,
-            None => inventory.of_store(&*self.own.shared.store).await?,
+        let sees =
+            |run: &RunSummary| tenant.is_none_or(|own| own == tenant_of_repository(&run.tenant).unwrap_or(&run.tenant));
+        if let Some(history) = &self.own.shared.history {
+            let inventory = &mut self.known.lock().await.runs;
+            inventory.begin().await?;
+            let (mut runs, _) = inventory.of_history(history).await?;
+            runs.retain(|run| sees(&run.summary));
+            inventory.references.choose(runs.iter(), &BTreeSet::new()).await?;
+            return inventory.references.keepers(snapshots).await;
+        }
+        let store = &*self.own.shared.store;
+        let wanted: BTreeSet<&SnapshotId> = snapshots.iter().collect();
+        let mut newest = BTreeMap::new();
+        let mut consider = |id, keeper: (Millis, KeptSnapshot)| {
+            if newest.get(&id).is_none_or(|(at_ms, _)| *at_ms < keeper.0) {
+                newest.insert(id, keeper);
+            }
         };
-        runs.retain(|run| sees(&run.summary));
-        inventory.references.choose(runs.iter(), &BTreeSet::new()).await?;
-        inventory.references.keepers(snapshots).await
-    }
-
-    async fn delete(&self, planned: &RunSummary) -> Result<bool, CleanupError> {
-        let is_gone = self.own.delete(planned).await?;
-        if is_gone && let Err(error) = self.own.shared.chunks.remove(planned.run).await {
-            tracing::warn!(run = %planned.run, %error, "cannot remove the log files of a deleted run");
-        }
-        Ok(is_gone)
-    }
-
-    async fn remove_snapshots(&self, references: &mut References) -> Result<(), CleanupError> {
-        let mut page = references.unused_snapshots(None).await?;
-        while !page.is_empty() {
-            let mut snapshots = Vec::new();
-            for (id, kept) in &page {
-                snapshots.extend(kept.copies.iter().chain([&kept.engine]).map(|engine| (id.clone(), engine.clone())));
+        // Read the index last, so that a run which is recorded meanwhile is not missed.
+        let mut scan = Scan::of_all(store);
+        while let Some(found) = scan.next().await? {
+            if let Found::Named(run, named) = found
+                && sees(&run)
+            {
+                let own = named.snapshots.into_iter().filter(|(id, _)| wanted.contains(id));
+                own.for_each(|(id, kept)| consider(id, (run.submitted_at_ms, kept)));
             }
-            self.own.ask(|reply| Request::RemoveSnapshots { snapshots, reply }).await?;
-            page = references.unused_snapshots(page.last()).await?;
         }
-        Ok(())
-    }
-
-    async fn delete_queues(&self, known: &mut Known, now: Millis, dry_run: bool) -> Result<Vec<WorkerId>, StoreError> {
-        let mut workers = Vec::new();
-        for lost in queues::lost_workers(&self.own.shared).await? {
-            if now < lost.1.saturating_add(self.retention.queues_ms) || known.queues.contains(&lost) {
-                continue;
-            }
-            if !dry_run {
-                if !queues::delete(&self.own.shared, &lost.0).await {
-                    break;
-                }
-                known.queues.insert(lost.clone());
-            }
-            workers.push(lost.0);
+        for page in snapshots.chunks(SNAPSHOTS_MAX) {
+            store.keepers(page, tenant).await?.into_iter().for_each(|(id, keeper)| consider(id, keeper));
         }
-        Ok(workers)
+        Ok(newest.into_iter().map(|(id, (_, kept))| (id, kept)).collect())
     }
 }

@@ -1,23 +1,19 @@
-//! Finds out which blobs and snapshots are kept by the runs of a fleet or of one machine.
+//! Finds out which blobs and snapshots are kept by the local runs of one machine.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use longshore_core::view::RunSummary;
 use longshore_documents::repositories::CacheEntries;
-use longshore_protocol::transfer::Location;
 use longshore_protocol::{BlobHash, RunId};
 use longshore_storage::history::{History, Owner};
-use longshore_storage::store::runs::{Cursor, RunFilter};
+use longshore_storage::store::runs::RunFilter;
 use longshore_storage::store::sqlite::SqliteStore;
 use longshore_storage::store::{Store, StoreError};
 
 use super::journal::Engines;
 use super::kept::KeptRun;
 use super::references::References;
-
-/// How many runs or cache records are read from the store at a time.
-const PAGE: u32 = 1000;
 
 /// Finds the blobs and snapshots that runs refer to. The result is cached for finished runs, whose journals change only
 /// with a retry.
@@ -34,49 +30,8 @@ impl Inventory {
         self.references.forget_all_but(self.done.values()).await
     }
 
-    /// Returns the fleet's readable runs, newest first, and whether all runs were readable. If a run is unreadable, no
-    /// blob is known to be unused, because that run might refer to it.
-    pub(super) async fn of_store(&mut self, store: &dyn Store) -> Result<(Vec<KeptRun>, bool), StoreError> {
-        self.read_layers(store).await?;
-        let engines = Engines::read(store).await?;
-        let mut runs = Vec::new();
-        let mut filter = RunFilter::default();
-        let mut all_read = true;
-        loop {
-            let page = store.list_runs(&filter, PAGE).await?;
-            if page.is_empty() {
-                break;
-            }
-            for summary in page {
-                let id = filter.before.insert(Cursor::at(&summary)).run;
-                match self.read(store, summary, &engines).await {
-                    Ok(run) => runs.push(run),
-                    Err(error @ StoreError::Unreadable { .. }) => {
-                        tracing::warn!(run = %id, %error, "no blob is deleted while this run cannot be read");
-                        all_read = false;
-                    }
-                    Err(error) => return Err(error),
-                }
-            }
-        }
-        self.forget_others(&runs);
-        Ok((runs, all_read))
-    }
-
-    async fn read_layers(&mut self, store: &dyn Store) -> Result<(), StoreError> {
-        let mut page = store.pushed_records(None, PAGE).await?;
-        while let Some(last) = page.last() {
-            let mut layers = Vec::new();
-            for record in &page {
-                layers.extend(record.pushed.iter().flat_map(Location::blobs).map(|blob| (blob, record.log.run)));
-            }
-            self.references.add_layers(&layers).await?;
-            page = store.pushed_records(Some(&last.key), PAGE).await?;
-        }
-        Ok(())
-    }
-
-    /// Like [`of_store`](Self::of_store), but reads the local run history of one machine.
+    /// Returns the readable runs of a machine's history, newest first, and whether all runs were readable. If a run is
+    /// unreadable, no blob is known to be unused, because that run might refer to it.
     pub async fn of_history(&mut self, history: &History) -> Result<(Vec<KeptRun>, bool), StoreError> {
         let listing = history.list(&RunFilter::default(), u32::MAX).await?;
         let mut runs = Vec::new();
@@ -140,14 +95,17 @@ impl Inventory {
         let (store, engines) = if let Some(open) = open {
             open
         } else {
-            let store = SqliteStore::open_to_read(file)?;
-            let engines = Engines::read(&store).await?;
-            open.insert((store, engines))
+            open.insert((SqliteStore::open_to_read(file)?, Engines::default()))
         };
         self.read(store, summary, engines).await
     }
 
-    async fn read(&mut self, store: &dyn Store, summary: RunSummary, engines: &Engines) -> Result<KeptRun, StoreError> {
+    async fn read(
+        &mut self,
+        store: &dyn Store,
+        summary: RunSummary,
+        engines: &mut Engines,
+    ) -> Result<KeptRun, StoreError> {
         if let Some(run) = self.remembered(&summary) {
             return Ok(run);
         }

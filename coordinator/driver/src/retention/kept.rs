@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use longshore_core::view::RunSummary;
 use longshore_protocol::{BlobHash, SnapshotId};
+use longshore_storage::store::cleanup::Age;
 use longshore_wire::retention::KeptSnapshot;
 
 /// A stored run, as the cleanup sees it. The blobs and snapshots that it refers to are recorded separately, in
@@ -37,6 +38,6 @@ pub(super) struct Reading(pub(super) i64);
 impl KeptRun {
     /// When the run last changed, in milliseconds since the Unix epoch.
     pub(super) fn changed_at_ms(&self) -> u64 {
-        self.summary.settled_at_ms.or(self.summary.retried_at_ms).unwrap_or(self.summary.submitted_at_ms)
+        Age::of(&self.summary).ended_at_ms
     }
 }

@@ -1,5 +1,6 @@
 //! Pins and deletes the runs of a coordinator's own store. The writer makes every change.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use longshore_core::view::RunSummary;
@@ -7,6 +8,7 @@ use longshore_protocol::RunId;
 use longshore_protocol::process::watch;
 use longshore_storage::blobs::BlobError;
 use longshore_storage::store::StoreError;
+use longshore_storage::store::cleanup::CleanupChange;
 use tokio::sync::{Mutex, mpsc, oneshot};
 
 use crate::Shared;
@@ -36,7 +38,7 @@ pub struct OwnRuns {
     driver: mpsc::Sender<Request>,
     pub(super) leading: watch::Receiver<bool>,
     /// Prevents a run from being pinned between the check of its pin and its deletion.
-    deleting: Arc<Mutex<()>>,
+    pub(super) deleting: Arc<Mutex<()>>,
 }
 
 impl OwnRuns {
@@ -72,12 +74,23 @@ impl OwnRuns {
         if has_changed || is_pinned {
             return Ok(false);
         }
-        while self.shared.store.summary(run).await?.is_some() {
-            if !self.ask(|reply| Request::Delete { run, reply }).await? {
-                return Ok(false);
-            }
+        Ok(!self.delete_unpinned(vec![run]).await?.is_empty())
+    }
+
+    /// Deletes runs, and returns those that are gone. The others are in use. The caller must hold `deleting`.
+    pub(super) async fn delete_unpinned(&self, mut runs: Vec<RunId>) -> Result<BTreeSet<RunId>, CleanupError> {
+        let mut gone = BTreeSet::new();
+        while !runs.is_empty() {
+            runs = self.ask(|reply| Request::Delete { runs, reply }).await?;
+            let left = self.shared.store.known_runs(&runs).await?;
+            gone.extend(runs.extract_if(.., |run| !left.contains(run)));
         }
-        Ok(true)
+        Ok(gone)
+    }
+
+    /// Changes the store's index of references in one transaction.
+    pub(super) async fn save(&self, changes: Vec<CleanupChange>) -> Result<(), CleanupError> {
+        self.ask(|reply| Request::Cleanup { changes, reply }).await
     }
 
     pub(super) async fn ask<T>(

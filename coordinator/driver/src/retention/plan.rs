@@ -1,4 +1,4 @@
-//! Decides which runs, snapshots and blobs a cleanup deletes.
+//! The limits of a cleanup, and which runs, snapshots and blobs they delete among local runs.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -17,14 +17,16 @@ use super::references::References;
 /// from any upload to the submission of its run, and longer than most repairs of a host.
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// How many snapshots the report of a cleanup lists. A run with a million data rows can have a snapshot for each row.
-const SNAPSHOTS_NAMED: usize = 10_000;
+/// How many runs and how many snapshots the report of a cleanup lists. A fleet can have millions of either.
+pub(super) const NAMED_MAX: usize = 10_000;
 
 /// How long things are kept. The default deletes no run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
     /// How long a run is kept after it has settled.
     pub keep_ms: Option<u64>,
+    /// How long the run of an ended sandbox is kept on a fleet, unless the other limits delete it earlier.
+    pub sandboxes_ms: Option<u64>,
     /// Keeps only the newest runs that fit into this many bytes, with their logs and blobs. Protected runs do not
     /// count.
     pub keep_bytes: Option<u64>,
@@ -39,7 +41,14 @@ pub struct Retention {
 
 impl Default for Retention {
     fn default() -> Self {
-        Self { keep_ms: None, keep_bytes: None, count_snapshots: false, uploads_ms: DAY_MS, queues_ms: DAY_MS }
+        Self {
+            keep_ms: None,
+            sandboxes_ms: None,
+            keep_bytes: None,
+            count_snapshots: false,
+            uploads_ms: DAY_MS,
+            queues_ms: DAY_MS,
+        }
     }
 }
 
@@ -92,7 +101,7 @@ pub async fn garbage_of(
     references.choose(runs.iter(), deleted).await?;
     let mut page = references.unused_snapshots(None).await?;
     while !page.is_empty() {
-        let named = page.len().min(SNAPSHOTS_NAMED - garbage.snapshots.len());
+        let named = page.len().min(NAMED_MAX - garbage.snapshots.len());
         garbage.snapshots.extend(page[..named].iter().cloned());
         garbage.more_snapshots += (page.len() - named) as u64;
         page = references.unused_snapshots(page.last()).await?;

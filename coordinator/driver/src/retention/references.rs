@@ -1,5 +1,5 @@
-//! An index of which run refers to which blobs and snapshots. Each of a million rows may have references, so the index
-//! is on disk and is read a page at a time.
+//! An index of which run refers to which blobs and snapshots, for local runs and for a fleet's unrecorded runs. Each of
+//! a million rows may have references, so the index is on disk and is read a page at a time.
 //!
 //! The index is a temporary SQLite database: in memory while it is small, then in a file without a name in `TMPDIR`.
 //! Nothing in it outlives the process.
@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::TryStreamExt as _;
-use longshore_protocol::{BlobHash, RunId, SnapshotId};
+use longshore_protocol::{RunId, SnapshotId};
 use longshore_storage::blobs::{Blobs, StoredBlob};
 use longshore_storage::store::{StoreError, count, from_json, from_text, sql, to_json};
 use longshore_wire::retention::KeptSnapshot;
@@ -26,16 +26,13 @@ const PAGE: usize = 500;
 const TABLES: &str = "
     CREATE TABLE listed (blob TEXT PRIMARY KEY, bytes INT, uploaded_at_ms INT, tenants TEXT) WITHOUT ROWID;
     CREATE TABLE named (blob TEXT, reading INT, PRIMARY KEY (blob, reading)) WITHOUT ROWID;
-    CREATE TABLE layers (blob TEXT, run TEXT, PRIMARY KEY (blob, run)) WITHOUT ROWID;
     CREATE TABLE snapshots (id TEXT, reading INT, bytes INT, is_cached INT, kept TEXT, PRIMARY KEY (id, reading)) WITHOUT ROWID;
-    CREATE TABLE chosen (reading INTEGER PRIMARY KEY, run TEXT, place INT, is_settled INT, goes INT);
-    CREATE INDEX chosen_by_run ON chosen (run);";
+    CREATE TABLE chosen (reading INTEGER PRIMARY KEY, place INT, is_settled INT, goes INT);";
 
 /// A subquery for the runs in the table `chosen` that refer to the blob `l`.
 macro_rules! naming {
     () => {
-        "(SELECT place, goes FROM named n CROSS JOIN chosen USING (reading) WHERE n.blob = l.blob \
-         UNION ALL SELECT place, goes FROM layers n CROSS JOIN chosen USING (run) WHERE n.blob = l.blob)"
+        "(SELECT place, goes FROM named n CROSS JOIN chosen USING (reading) WHERE n.blob = l.blob)"
     };
 }
 
@@ -71,33 +68,38 @@ impl References {
 
     /// Records some of a run's references.
     pub async fn add(&mut self, run: &KeptRun, named: Named) -> Result<(), StoreError> {
+        self.add_to(run.reading, named).await
+    }
+
+    pub(super) async fn add_to(&mut self, reading: Reading, named: Named) -> Result<(), StoreError> {
         let blobs = Vec::from_iter(named.blobs);
         let snapshots = Vec::from_iter(named.snapshots);
         self.insert("INSERT OR IGNORE INTO named ", "", &blobs, |mut values, blob| {
-            values.push_bind(blob.to_string()).push_bind(run.reading.0);
+            values.push_bind(blob.to_string()).push_bind(reading.0);
         })
         .await?;
         self.insert("INSERT OR REPLACE INTO snapshots ", "", &snapshots, |mut values, (id, kept)| {
-            values.push_bind(id.to_string()).push_bind(run.reading.0).push_bind(kept.bytes.map_or(0, sql));
+            values.push_bind(id.to_string()).push_bind(reading.0).push_bind(kept.bytes.map_or(0, sql));
             values.push_bind(id.is_cached()).push_bind(to_json(kept));
         })
         .await
     }
 
-    /// Records the snapshot layers that cache records refer to. Each layer is attributed to the run that holds the log
-    /// of the cached step.
-    pub(super) async fn add_layers(&mut self, layers: &[(BlobHash, RunId)]) -> Result<(), StoreError> {
-        self.insert("INSERT OR IGNORE INTO layers ", "", layers, |mut values, (blob, run)| {
-            values.push_bind(blob.to_string()).push_bind(run.to_string());
-        })
-        .await
+    /// Returns those of these blob hashes and snapshot names that any run refers to.
+    pub(super) async fn named_among(&mut self, names: Vec<&str>) -> Result<BTreeSet<String>, StoreError> {
+        let Some(database) = self.database.as_mut().filter(|_| !names.is_empty()) else { return Ok(BTreeSet::new()) };
+        let query = sqlx::query_scalar(
+            "SELECT value FROM json_each($1) WHERE EXISTS (SELECT 1 FROM named WHERE blob = value) \
+             OR EXISTS (SELECT 1 FROM snapshots s WHERE s.id = value)",
+        );
+        Ok(query.bind(to_json(&names)).fetch_all(database).await?.into_iter().collect())
     }
 
-    /// Removes all snapshot layers from the index. Also removes the references of all runs other than `runs`.
+    /// Removes the references of all runs other than `runs`.
     pub(super) async fn forget_all_but(&mut self, runs: impl Iterator<Item = &KeptRun>) -> Result<(), StoreError> {
         self.choose(runs, &BTreeSet::new()).await?;
         self.execute(
-            "DELETE FROM layers; DELETE FROM named WHERE reading NOT IN (SELECT reading FROM chosen); \
+            "DELETE FROM named WHERE reading NOT IN (SELECT reading FROM chosen); \
              DELETE FROM snapshots WHERE reading NOT IN (SELECT reading FROM chosen)",
         )
         .await
@@ -134,7 +136,7 @@ impl References {
         let runs: Vec<(u32, &KeptRun)> = (0..).zip(runs).collect();
         self.execute("DELETE FROM chosen").await?;
         self.insert("INSERT OR IGNORE INTO chosen ", "", &runs, |mut values, (place, run)| {
-            values.push_bind(run.reading.0).push_bind(run.summary.run.to_string()).push_bind(*place);
+            values.push_bind(run.reading.0).push_bind(*place);
             values.push_bind(run.summary.outcome.is_some()).push_bind(going.contains(&run.summary.run));
         })
         .await

@@ -127,14 +127,14 @@ INSERT INTO worker_entries (worker, seq, type)
     SELECT parsed ->> 'worker', seq, parsed ->> 'type' FROM journal, stored_json(entry) AS parsed
     WHERE run IS NULL AND worker IS NULL;
 
-CREATE TABLE workers (
+CREATE TABLE known_workers (
     worker     TEXT COLLATE "C" PRIMARY KEY,
     lost_at_ms BIGINT,
     has_queues BOOLEAN NOT NULL
 );
-CREATE INDEX workers_by_loss ON workers (lost_at_ms);
-CREATE INDEX workers_with_queues ON workers (lost_at_ms) WHERE has_queues;
-INSERT INTO workers (worker, lost_at_ms, has_queues)
+CREATE INDEX workers_by_loss ON known_workers (lost_at_ms);
+CREATE INDEX workers_with_queues ON known_workers (lost_at_ms) WHERE has_queues;
+INSERT INTO known_workers (worker, lost_at_ms, has_queues)
     SELECT DISTINCT ON (worker) worker,
         CASE type WHEN 'lease_ended' THEN (SELECT at_ms FROM journal WHERE seq = e.seq) END, TRUE
     FROM worker_entries e ORDER BY worker, seq DESC;
@@ -143,7 +143,7 @@ DECLARE
     parsed CONSTANT jsonb := stored_json(NEW.entry);
 BEGIN
     INSERT INTO worker_entries (worker, seq, type) VALUES (parsed ->> 'worker', NEW.seq, parsed ->> 'type');
-    INSERT INTO workers (worker, lost_at_ms, has_queues)
+    INSERT INTO known_workers (worker, lost_at_ms, has_queues)
         VALUES (parsed ->> 'worker', CASE parsed ->> 'type' WHEN 'lease_ended' THEN NEW.at_ms END, TRUE)
         ON CONFLICT (worker) DO UPDATE SET lost_at_ms = excluded.lost_at_ms, has_queues = TRUE;
     RETURN NULL;

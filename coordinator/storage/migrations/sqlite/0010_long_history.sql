@@ -94,19 +94,19 @@ INSERT INTO worker_entries (worker, seq, type)
     WHERE run IS NULL AND worker IS NULL AND json_valid(entry);
 
 -- Every worker that has ever joined.
-CREATE TABLE workers (
+CREATE TABLE known_workers (
     worker     TEXT PRIMARY KEY,
     lost_at_ms INTEGER,         -- NULL while it has a lease
     has_queues BOOLEAN NOT NULL -- until a cleanup has deleted them
 ) WITHOUT ROWID;
-CREATE INDEX workers_by_loss ON workers (lost_at_ms);
-CREATE INDEX workers_with_queues ON workers (lost_at_ms) WHERE has_queues;
-INSERT INTO workers (worker, lost_at_ms, has_queues)
+CREATE INDEX workers_by_loss ON known_workers (lost_at_ms);
+CREATE INDEX workers_with_queues ON known_workers (lost_at_ms) WHERE has_queues;
+INSERT INTO known_workers (worker, lost_at_ms, has_queues)
     SELECT e.worker, CASE e.type WHEN 'lease_ended' THEN at_ms END, TRUE FROM worker_entries e JOIN journal USING (seq)
     WHERE seq IN (SELECT MAX(seq) FROM worker_entries GROUP BY worker);
 CREATE TRIGGER entry_about_worker AFTER INSERT ON journal WHEN NEW.run IS NULL AND NEW.worker IS NULL BEGIN
     INSERT INTO worker_entries (worker, seq, type) VALUES (NEW.entry ->> '$.worker', NEW.seq, NEW.entry ->> '$.type');
-    INSERT INTO workers (worker, lost_at_ms, has_queues)
+    INSERT INTO known_workers (worker, lost_at_ms, has_queues)
         VALUES (NEW.entry ->> '$.worker', CASE NEW.entry ->> '$.type' WHEN 'lease_ended' THEN NEW.at_ms END, TRUE)
         ON CONFLICT (worker) DO UPDATE SET lost_at_ms = excluded.lost_at_ms, has_queues = TRUE;
 END;

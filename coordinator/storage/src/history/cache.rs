@@ -73,13 +73,8 @@ impl History {
 }
 
 async fn unknown_to(store: &dyn Store, runs: BTreeSet<RunId>) -> BTreeSet<RunId> {
-    let mut unknown = BTreeSet::new();
-    for run in runs {
-        if matches!(store.is_known(run).await, Ok(false)) {
-            unknown.insert(run);
-        }
-    }
-    unknown
+    let known = store.known_runs(&Vec::from_iter(runs.clone())).await;
+    known.map_or_default(|known| &runs - &known)
 }
 
 fn read(file: &Path) -> Option<CacheRecord> {

@@ -60,7 +60,7 @@ impl UpWriter {
         while let Some((_, true)) = self.store.summary(run).await? {
             self.store.save(self.epoch, &batch).await?;
         }
-        Ok(!self.store.is_known(run).await?)
+        Ok(self.store.summary(run).await?.is_none())
     }
 
     /// Closes the store, so that the next writer can start at once.

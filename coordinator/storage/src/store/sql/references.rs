@@ -22,7 +22,7 @@ pub(super) async fn write(change: &CleanupChange, to: &mut Connection) -> Result
         CleanupChange::Released(runs) => release(runs, to).await,
         CleanupChange::QueuesDeleted(workers, lost_by_ms) => {
             let query = sqlx::query(concat!(
-                "UPDATE workers SET has_queues = FALSE WHERE lost_at_ms + 0 <= $2 AND worker",
+                "UPDATE known_workers SET has_queues = FALSE WHERE lost_at_ms + 0 <= $2 AND worker",
                 in_list!("$1")
             ));
             query.bind(list(workers.iter().map(ToString::to_string))).bind(sql(*lost_by_ms)).execute(to).await?;

@@ -39,8 +39,8 @@ impl SqlStore {
     /// The live workers, and those that were lost last.
     pub(super) async fn recent_workers(&self) -> Result<BTreeSet<WorkerId>, StoreError> {
         let query = sqlx::query_scalar::<_, String>(
-            "SELECT worker FROM workers WHERE lost_at_ms IS NULL UNION ALL SELECT worker FROM \
-             (SELECT worker FROM workers WHERE lost_at_ms IS NOT NULL ORDER BY lost_at_ms DESC LIMIT $1) AS lost",
+            "SELECT worker FROM known_workers WHERE lost_at_ms IS NULL UNION ALL SELECT worker FROM \
+             (SELECT worker FROM known_workers WHERE lost_at_ms IS NOT NULL ORDER BY lost_at_ms DESC LIMIT $1) AS lost",
         );
         let workers = query.bind(sql(LOST_WORKERS_KEPT as u64)).fetch_all(&self.readers).await?;
         workers.iter().map(|worker| from_text("a worker's id", worker)).collect()
@@ -48,7 +48,7 @@ impl SqlStore {
 
     pub(super) async fn lost_workers(&self, by_ms: Millis, limit: u32) -> Result<Vec<WorkerId>, StoreError> {
         let query = sqlx::query_scalar::<_, String>(
-            "SELECT worker FROM workers WHERE has_queues AND lost_at_ms <= $1 ORDER BY lost_at_ms LIMIT $2",
+            "SELECT worker FROM known_workers WHERE has_queues AND lost_at_ms <= $1 ORDER BY lost_at_ms LIMIT $2",
         );
         let workers = query.bind(sql(by_ms)).bind(i64::from(limit)).fetch_all(&self.readers).await?;
         workers.iter().map(|worker| from_text("a worker's id", worker)).collect()
