@@ -10,13 +10,19 @@ use crate::state::{AttemptKey, Stage};
 impl Core {
     /// Keeps making decisions about changed steps until none needs a decision.
     pub(super) fn decide_rest(&mut self, now: Millis, out: &mut Decision) {
+        let mut decided = Vec::new();
         loop {
             while let Some((run, step)) = self.changed.pop_first() {
                 self.decide_step(run, step, now, out);
+                decided.push((run, step));
             }
             if !self.fill_queues(now, out) && self.changed.is_empty() && !self.spread(now, out) {
-                return;
+                break;
             }
+        }
+        decided.retain(|step| !out.touched.contains(step));
+        for &(run, step) in out.touched.iter().chain(&decided) {
+            self.note_wait(run, step, now);
         }
     }
 

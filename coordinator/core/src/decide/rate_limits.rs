@@ -133,6 +133,6 @@ impl Core {
     }
 }
 
-fn registry_of(reference: &str) -> &str {
+pub(super) fn registry_of(reference: &str) -> &str {
     split_registry(reference).0
 }

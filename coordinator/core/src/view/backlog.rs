@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use longshore_protocol::PoolName;
 
-use crate::decide::Core;
+use crate::decide::{Core, Hold};
 use crate::journal::{Entry, Millis};
-use crate::state::{Run, Stage};
 
 /// How long an attempt waited before it was dispatched, accepted or started, in ms.
 #[expect(missing_docs, reason = "the names of the fields say it")]
@@ -22,36 +21,29 @@ pub enum Waited<'a> {
 impl Core {
     /// The number of ready steps that are not dispatched, for each pool that has or had a worker. The entry `None` sums
     /// up all other pools, since a pipeline file can name any pool.
-    pub fn ready_by_pool(&self) -> Vec<(Option<PoolName>, usize)> {
-        let mut waiting = self.ready.by_pool();
-        for (run, step) in self.without_first_worker() {
-            *waiting.entry(&run.planned(step).spec.pool).or_default() += 1;
+    pub fn ready_by_pool(&self) -> Vec<(Option<PoolName>, u64)> {
+        let mut waiting: BTreeMap<&PoolName, u64> = BTreeMap::new();
+        for (key, bucket) in self.backlog.buckets().filter(|(key, _)| awaits_dispatch(&key.hold)) {
+            *waiting.entry(&key.pool).or_default() += bucket.count;
         }
         let mut known: Vec<_> =
             (self.slots.pools()).map(|pool| (Some(pool.clone()), waiting.get(pool).copied().unwrap_or(0))).collect();
-        let all: usize = waiting.values().sum();
-        known.push((None, all - known.iter().map(|(_, count)| count).sum::<usize>()));
+        let all: u64 = waiting.values().sum();
+        known.push((None, all - known.iter().map(|(_, count)| count).sum::<u64>()));
         known
     }
 
     /// For each pool, the time at which its longest-waiting step became ready. Steps whose jobs are already queued
     /// count too. Steps that wait for a concurrency group do not count, because more workers would not help them.
     pub fn oldest_by_pool(&self) -> BTreeMap<&PoolName, Millis> {
-        let queued = self.fleet.queues.jobs().map(|key| (&self.state.runs[&key.run], key.step));
-        let others = queued.chain(self.without_first_worker());
-        let others = others.map(|(run, step)| (&run.planned(step).spec.pool, run.steps[step].ready_at));
         let mut oldest = BTreeMap::new();
-        for (pool, since) in self.ready.oldest().chain(others) {
-            oldest.entry(pool).and_modify(|known: &mut Millis| *known = since.min(*known)).or_insert(since);
+        for (key, bucket) in self.backlog.buckets() {
+            if awaits_dispatch(&key.hold) || key.hold == Hold::Queued {
+                let since = oldest.entry(&key.pool).or_insert(Millis::MAX);
+                *since = bucket.since().min(*since);
+            }
         }
         oldest
-    }
-
-    /// The steps that cannot resolve their image until their pool has a worker. The metrics must count them, so that a
-    /// pool can scale up from zero.
-    fn without_first_worker(&self) -> impl Iterator<Item = (&Run, usize)> {
-        let stranded = self.stranded.iter().filter_map(|(id, step)| Some((self.state.runs.get(id)?, *step)));
-        stranded.filter(|(run, step)| run.parent(*step).is_none() && run.steps[*step].stage != Stage::Settled)
     }
 
     /// How long an attempt had waited when an entry was written. Valid only for entries that were written just now.
@@ -76,4 +68,10 @@ impl Core {
             _ => Waited::Dispatched(since_ready),
         })
     }
+}
+
+/// Whether a step is dispatched as soon as its pool has room. A step that cannot resolve its image until its pool has a
+/// worker counts too, so that a pool can scale up from zero.
+fn awaits_dispatch(hold: &Hold) -> bool {
+    matches!(hold, Hold::AnyHost { .. } | Hold::OneHost | Hold::Stranded { is_child: false, .. })
 }

@@ -4,6 +4,7 @@
 mod backlog;
 mod live;
 mod missing;
+mod queue;
 mod row_views;
 mod rows;
 mod steps;
@@ -25,6 +26,7 @@ use serde::{Deserialize, Serialize};
 pub use self::backlog::Waited;
 pub use self::live::{LiveStep, Reach};
 pub use self::missing::Missing;
+pub use self::queue::{PoolQueue, QueueView, TenantQueue, WaitReason, WaitingRun, WaitingSteps};
 pub use self::rows::{RowView, RowsView};
 pub use self::waiting::WaitsFor;
 use super::journal::Millis;
@@ -293,6 +295,8 @@ pub struct RunningStep {
     pub tenant: String,
     /// The name of the step or rebuild.
     pub step: StepName,
+    /// When the worker has claimed the step.
+    pub accepted_at_ms: Option<Millis>,
 }
 
 /// A snapshot that live workers have listed.

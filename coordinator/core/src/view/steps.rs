@@ -12,7 +12,7 @@ use super::{
 };
 use crate::decide::Core;
 use crate::journal::{End, LogGap};
-use crate::state::{AttemptState, Run, Stage, Step};
+use crate::state::{AttemptState, Run, Stage, Step, Worker};
 
 impl Core {
     /// A run with its steps; `None` if it is not in memory.
@@ -62,43 +62,53 @@ impl Core {
 
     /// Every worker that ever joined, by id.
     pub fn workers(&self) -> Vec<WorkerView> {
-        let workers = self.state.workers.iter();
-        let view = workers.map(|(id, worker)| {
-            let status = self.fleet.workers.get(id);
-            WorkerView {
-                worker: id.clone(),
-                host: worker.hello.host.clone(),
-                engine: worker.hello.engine.clone(),
-                pool: worker.hello.pool.clone(),
-                version: worker.hello.version.clone(),
-                capabilities: worker.hello.all_capabilities(),
-                slots: worker.hello.slots,
-                capacity: worker.hello.capacity,
-                slots_free: status.and_then(|status| status.slots_free).unwrap_or(0),
-                running: u32::try_from(worker.owned.len() - self.live_sandboxes(id)).ok(),
-                sandboxes: std::num::NonZeroUsize::new(self.live_sandboxes(id)),
-                alive: worker.alive,
-                silent_ticks: u32::try_from(self.fleet.silence(id)).unwrap_or(u32::MAX),
-                snapshots: status.map_or(0, |status| u32::try_from(status.snapshots.len()).unwrap_or(u32::MAX)),
-                parked: status.map_or(0, |status| status.parked),
-                spares: status.and_then(|status| status.spares),
-                disk_free_bytes: status.and_then(|status| status.disk_free_bytes),
-                disk_full: status.is_some_and(|status| status.disk_full),
-                token_refused: status.is_some_and(|status| status.token_refused),
-                draining: status.is_some_and(|status| status.draining),
-            }
-        });
-        view.collect()
+        self.state.workers.iter().map(|(id, worker)| self.worker_view(id, worker)).collect()
     }
 
-    /// The steps that workers have accepted and not yet finished, ordered by worker.
-    pub fn running(&self) -> impl Iterator<Item = RunningStep> {
-        self.state.workers.iter().flat_map(move |(id, worker)| {
-            worker.owned.keys().filter(|key| !self.is_live_sandbox(**key)).map(move |key| {
+    /// One worker; `None` if the core does not know it.
+    pub fn worker(&self, id: &WorkerId) -> Option<WorkerView> {
+        Some(self.worker_view(id, self.state.workers.get(id)?))
+    }
+
+    fn worker_view(&self, id: &WorkerId, worker: &Worker) -> WorkerView {
+        let status = self.fleet.workers.get(id);
+        WorkerView {
+            worker: id.clone(),
+            host: worker.hello.host.clone(),
+            engine: worker.hello.engine.clone(),
+            pool: worker.hello.pool.clone(),
+            version: worker.hello.version.clone(),
+            capabilities: worker.hello.all_capabilities(),
+            slots: worker.hello.slots,
+            capacity: worker.hello.capacity,
+            slots_free: status.and_then(|status| status.slots_free).unwrap_or(0),
+            running: u32::try_from(worker.owned.len() - self.live_sandboxes(id)).ok(),
+            sandboxes: std::num::NonZeroUsize::new(self.live_sandboxes(id)),
+            alive: worker.alive,
+            silent_ticks: u32::try_from(self.fleet.silence(id)).unwrap_or(u32::MAX),
+            snapshots: status.map_or(0, |status| u32::try_from(status.snapshots.len()).unwrap_or(u32::MAX)),
+            parked: status.map_or(0, |status| status.parked),
+            spares: status.and_then(|status| status.spares),
+            disk_free_bytes: status.and_then(|status| status.disk_free_bytes),
+            disk_full: status.is_some_and(|status| status.disk_full),
+            token_refused: status.is_some_and(|status| status.token_refused),
+            draining: status.is_some_and(|status| status.draining),
+        }
+    }
+
+    /// The steps that a worker has accepted and not yet finished.
+    pub fn running(&self, id: &WorkerId) -> impl Iterator<Item = RunningStep> {
+        self.state.workers.get(id).into_iter().flat_map(move |worker| {
+            worker.owned.keys().filter(move |key| !worker.live_sandboxes.contains(key)).map(move |key| {
                 let run = &self.state.runs[&key.run];
-                let name = run.pipeline.name.clone();
-                let tenant = run.tenant.to_string();
-                RunningStep { worker: id.clone(), run: key.run, name, tenant, step: run.log_name(key.step) }
+                RunningStep {
+                    worker: id.clone(),
+                    run: key.run,
+                    name: run.pipeline.name.clone(),
+                    tenant: run.tenant.to_string(),
+                    step: run.log_name(key.step),
+                    accepted_at_ms: self.state.attempt(*key).accepted_at,
+                }
             })
         })
     }

@@ -3,6 +3,7 @@
 mod batch;
 mod decisions;
 mod messages;
+mod queue;
 mod results;
 mod rows;
 mod sharing;

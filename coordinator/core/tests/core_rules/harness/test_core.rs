@@ -12,6 +12,7 @@ use longshore_pipeline::{Pipeline, PlannedStep};
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::{Epoch, Outcome, RunId};
 
+use super::queue::KnownSteps;
 use super::rows::{RowStore, shorten};
 use super::steps::pipeline;
 use super::workers::Sender;
@@ -19,7 +20,7 @@ use super::workers::Sender;
 /// The term in which the core leads.
 pub(crate) const EPOCH: Epoch = Epoch(7);
 
-/// A core that leads. After every input it replays the journal and compares the states.
+/// A core that leads. After every input it replays the journal and compares the states, and checks the queue view.
 ///
 /// Each method that sends the core a message returns the core's decision. The methods for workers' messages are in
 /// `workers.rs`. This type derefs to [`Core`], so tests can query the core directly.
@@ -30,6 +31,9 @@ pub(crate) struct TestCore {
     pub(crate) journal: Vec<(Entry, Millis)>,
     pub(super) senders: BTreeMap<&'static str, Sender>,
     checks_replay: bool,
+    known_steps: KnownSteps,
+    /// Whether the core has begun without a journal, so that `known_steps` has all steps.
+    starts_empty: bool,
     /// What the store would hold.
     pub(crate) records: BTreeMap<CacheKey, CacheRecord>,
     pub(crate) image_pins: BTreeMap<(RunId, ImageName), ImagePin>,
@@ -71,9 +75,11 @@ impl TestCore {
             core,
             config: CoreConfig::default(),
             now: 1_000,
+            starts_empty: journal.is_empty(),
             journal,
             senders: BTreeMap::new(),
             checks_replay,
+            known_steps: KnownSteps::default(),
             records: BTreeMap::new(),
             image_pins: BTreeMap::new(),
             rows: RowStore::default(),
@@ -89,6 +95,7 @@ impl TestCore {
         self.save_rows(&decision);
         if self.checks_replay {
             assert_eq!(self.replayed().state(), self.core.state());
+            self.known_steps.note(&decision);
         }
         for (key, change) in decision.cache.clone() {
             self.records.extend(change.apply(self.records.get(&key).cloned()).map(|record| (key, record)));
@@ -112,6 +119,9 @@ impl TestCore {
             let more = self.input(&Input::Rows { by: wanted.by, answer });
             decision.entries.extend(more.entries);
             decision.effects.extend(more.effects);
+        }
+        if self.checks_replay && self.starts_empty {
+            self.known_steps.check_queue(&self.core, self.now);
         }
         decision
     }
