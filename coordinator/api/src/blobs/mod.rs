@@ -75,7 +75,7 @@ async fn readable(
 
 /// Streams a blob. The calling handler must have checked access to it.
 pub(crate) async fn download(service: &Service, blob: &BlobHash, media_type: &str) -> Result<Response, ApiError> {
-    let (pieces, bytes) = service.blobs.read(blob).await?.ok_or(ServiceError::NotFound("blob"))?;
+    let (pieces, bytes) = service.blobs.read_for_download(blob).await?.ok_or(ServiceError::NotFound("blob"))?;
     Ok(answer(media_type, bytes, Body::from_stream(pieces)))
 }
 

@@ -1,5 +1,5 @@
-//! Signs the addresses with which workers move large blobs to and from S3 themselves (P38). Each route asks of a worker
-//! what the route asks that carries the same bytes through the coordinator.
+//! Signs the addresses with which workers move large blobs to and from S3 themselves (P38). A worker needs the same
+//! token and pass as for a download from the coordinator, or an upload to it (P33).
 
 use std::sync::Arc;
 
@@ -79,9 +79,6 @@ pub(crate) async fn complete(
     let EndedUpload { request, is_stored } = ended.ok_or(ServiceError::NotFound("upload"))?;
     if !is_stored {
         return Ok(Json(state_if_stored(&service, &request).await?.unwrap_or(UploadState::Declined)));
-    }
-    if let Some(tenant) = &request.made_by {
-        service.give_blob(tenant, &request.blob).await?;
     }
     Ok(Json(UploadState::Stored))
 }

@@ -179,10 +179,14 @@ impl Blobs {
     /// own. This may read the whole blob (P38).
     pub async fn renew_intact(&self, hash: &BlobHash) -> Result<Option<u64>, BlobError> {
         let Some(bucket) = &self.bucket else { return self.renew(hash).await };
+        Ok(self.renew_intact_object(bucket, hash).await?.map(|object| object.meta.size))
+    }
+
+    async fn renew_intact_object(&self, bucket: &Bucket, hash: &BlobHash) -> io::Result<Option<bucket::Object>> {
         let renewing = self.removing.read().await;
         let Some(object) = bucket.renew(hash).await? else { return Ok(None) };
         drop(renewing);
-        Ok(bucket.is_intact(hash, object.unchecked.as_ref()).await?.then_some(object.meta.size))
+        Ok(bucket.is_intact(hash, object.unchecked.as_ref()).await?.then_some(object))
     }
 
     /// Protects a source blob against manual deletion, by making a hard link or a second copy.
@@ -193,9 +197,24 @@ impl Blobs {
         }
     }
 
-    /// A blob's bytes and size; `None` if it does not exist. If a worker has uploaded the wrong content, the bytes end
-    /// early with an error.
+    /// A blob's bytes and size; `None` if it does not exist. What a worker has uploaded to the bucket is hashed first
+    /// (P38), so the caller may use the bytes as they come, and stop early.
     pub async fn read(
+        &self,
+        hash: &BlobHash,
+    ) -> Result<Option<(BoxStream<'static, io::Result<Bytes>>, u64)>, BlobError> {
+        if let Some(bucket) = &self.bucket
+            && let Some(object) = bucket.head(&listed::name(hash)).await?
+            && !bucket.is_intact(hash, object.unchecked.as_ref()).await?
+        {
+            return Ok(None);
+        }
+        self.read_for_download(hash).await
+    }
+
+    /// Like [`read`](Self::read), but hashes the bytes on the way, and ends with an error in place of the last piece if
+    /// they are wrong. This is only for a receiver that discards an incomplete blob.
+    pub async fn read_for_download(
         &self,
         hash: &BlobHash,
     ) -> Result<Option<(BoxStream<'static, io::Result<Bytes>>, u64)>, BlobError> {
@@ -221,12 +240,6 @@ impl Blobs {
 
     /// Removes a blob whose bytes no longer have its hash, so that the next upload replaces it.
     pub async fn verify(&self, hash: &BlobHash) -> Result<(), BlobError> {
-        if let Some(bucket) = &self.bucket
-            && let Some(object) = bucket.head(&listed::name(hash)).await?
-            && !bucket.is_intact(hash, object.unchecked.as_ref()).await?
-        {
-            return Ok(());
-        }
         let Some((mut pieces, bytes)) = self.read(hash).await? else { return Ok(()) };
         let mut hasher = blake3::Hasher::new();
         while let Some(piece) = pieces.next().await {

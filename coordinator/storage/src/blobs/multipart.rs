@@ -29,8 +29,9 @@ pub(super) const UPLOADS: &str = "uploads";
 /// The size of a part. A failed part is sent again as a whole, and each part costs the coordinator one request.
 const PART_BYTES: u64 = 32 * 1024 * 1024;
 
-/// S3's limit on the parts of one object. A layer can therefore have 312 GiB.
-const PARTS_MAX: u64 = 10_000;
+/// The size limit for a layer. The restore of a backup must be able to write the layer again, and [`Bucket::write`]
+/// reaches S3's limit of 10,000 parts at 97 GiB.
+const LAYER_BYTES_MAX: u64 = 64 * 1024 * 1024 * 1024;
 
 /// How often a coordinator that starts uploads looks for abandoned ones. S3 charges for their parts, also in a fleet
 /// that never cleans up.
@@ -63,8 +64,8 @@ impl Blobs {
         if request.made_by.is_some() {
             self.check_size(request.bytes)?;
         }
-        if request.bytes > PARTS_MAX * PART_BYTES {
-            return Err(BlobError::TooLarge { bytes_max: PARTS_MAX * PART_BYTES });
+        if request.bytes > LAYER_BYTES_MAX {
+            return Err(BlobError::TooLarge { bytes_max: LAYER_BYTES_MAX });
         }
         if request.bytes == 0 || !direct.takes_uploads(bucket).await {
             return Ok(UploadState::Declined);
@@ -72,8 +73,7 @@ impl Blobs {
         sweep_if_due(bucket, direct);
 
         let upload = Uuid::now_v7();
-        let mark = request.made_by.as_ref().map(|tenant| mark(&request.blob, tenant));
-        let options = Unchecked { upload: upload.to_string(), mark }.attributes().into();
+        let options = Unchecked { upload: upload.to_string() }.attributes().into();
         let path = name(&request.blob).into();
         let multipart = direct.starting.create_multipart_opts(&path, options).await.map_err(io::Error::from)?;
         // No address is signed without the note, so an upload that no sweep can find has no parts.
@@ -102,6 +102,9 @@ impl Blobs {
         if is_stored {
             // S3 dates the object from the start of the upload, but the blob must be kept from now on (P27).
             self.renew(&note.request.blob).await?;
+            if let Some(tenant) = &note.request.made_by {
+                bucket.write(&mark(&note.request.blob, tenant), &mut upload.to_string().as_bytes()).await?;
+            }
             bucket.delete(&note_name(upload)).await?;
         } else {
             abort(bucket, direct, &note_name(upload)).await?;
@@ -217,9 +220,9 @@ mod tests {
 
     #[test]
     fn p38_the_parts_add_up_to_the_announced_size_also_above_the_limit_of_one_put() {
-        for bytes in [1, PART_BYTES, PART_BYTES + 1, 6 << 30, PARTS_MAX * PART_BYTES] {
+        for bytes in [1, PART_BYTES, PART_BYTES + 1, 6 << 30, LAYER_BYTES_MAX] {
             let note = note(bytes);
-            let parts = (0..=PARTS_MAX + 1).chain([u64::MAX]).filter_map(|number| note.bytes_of_part(number));
+            let parts = (0..=10_000).chain([u64::MAX]).filter_map(|number| note.bytes_of_part(number));
             let parts: Vec<_> = parts.collect();
             assert_eq!((parts.iter().sum::<u64>(), parts.len() as u64), (bytes, bytes.div_ceil(PART_BYTES)));
         }

@@ -65,7 +65,7 @@ impl Direct {
     /// Uploads an object twice. The first upload must remain, with the metadata that says that nobody has checked it.
     async fn test(&self, bucket: &Bucket, name: &str) -> io::Result<()> {
         let path = Path::from(name);
-        let [first, second] = [(); 2].map(|()| Unchecked { upload: Uuid::new_v4().to_string(), mark: None });
+        let [first, second] = [(); 2].map(|()| Unchecked { upload: Uuid::new_v4().to_string() });
         self.upload_sample(&path, &first).await?;
         match self.upload_sample(&path, &second).await {
             Err(object_store::Error::Precondition { .. } | object_store::Error::AlreadyExists { .. }) => {}

@@ -19,7 +19,6 @@ use super::Bucket;
 use super::listed::name;
 
 const UPLOAD: Attribute = Attribute::Metadata(Cow::Borrowed("longshore-upload"));
-const MARK: Attribute = Attribute::Metadata(Cow::Borrowed("longshore-mark"));
 
 /// How many checks are remembered, in a few megabytes. Forgetting a check costs one more read of its object.
 const CHECKS_MAX: usize = 10_000;
@@ -29,18 +28,15 @@ const CHECKS_MAX: usize = 10_000;
 pub(super) struct Unchecked {
     /// The id of the upload, which no other object has.
     pub(super) upload: String,
-    /// The name of the tenant's mark that the upload has earned, if its content is right.
-    pub(super) mark: Option<String>,
 }
 
 impl Unchecked {
     pub(super) fn of(attributes: &Attributes) -> Option<Self> {
-        let text = |attribute: Attribute| attributes.get(&attribute).map(|value| String::from(&**value));
-        Some(Self { upload: text(UPLOAD)?, mark: text(MARK) })
+        Some(Self { upload: String::from(&**attributes.get(&UPLOAD)?) })
     }
 
     pub(super) fn attributes(&self) -> Attributes {
-        [(UPLOAD, self.upload.clone())].into_iter().chain(self.mark.clone().map(|mark| (MARK, mark))).collect()
+        Attributes::from_iter([(UPLOAD, self.upload.clone())])
     }
 }
 
@@ -56,7 +52,7 @@ impl Bucket {
     /// and removes it if it is wrong. The check is a task of its own, because it can outlast a request's timeout, and
     /// the retried request must not start over.
     pub(super) async fn is_intact(&self, hash: &BlobHash, unchecked: Option<&Unchecked>) -> io::Result<bool> {
-        let Some(Unchecked { upload, .. }) = unchecked else { return Ok(true) };
+        let Some(Unchecked { upload }) = unchecked else { return Ok(true) };
         let check = {
             let mut checks = self.checks.0.lock();
             if checks.len() >= CHECKS_MAX {
@@ -99,17 +95,13 @@ impl Bucket {
         stream::try_unfold(Some(reader), Reader::next).boxed()
     }
 
-    /// Removes a wrong object and the mark that came with it. Otherwise the tenant would own the right blob, once
-    /// somebody else has uploaded it.
+    /// Removes a wrong object.
     pub(super) async fn discard(&self, hash: &BlobHash, wrong: &Unchecked) -> io::Result<()> {
         // Reading the object took a while, in which another coordinator may have replaced it with the right one.
         if self.head(&name(hash)).await?.and_then(|object| object.unchecked).as_ref() != Some(wrong) {
             return Ok(());
         }
         tracing::warn!(blob = %hash, "removing a blob that a worker has uploaded with the wrong content");
-        if let Some(mark) = &wrong.mark {
-            self.delete(mark).await?;
-        }
         self.delete(&name(hash)).await
     }
 }
@@ -163,15 +155,15 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let bucket = Bucket::in_memory();
         let hash = BlobHash::of(RIGHT);
-        let attributes = Unchecked { upload: "1".to_owned(), mark: Some(mark(&hash, "blue")) }.attributes();
+        let attributes = Unchecked { upload: "1".to_owned() }.attributes();
         bucket.store.put_opts(&name(&hash).into(), PutPayload::from_static(content), attributes.into()).await.unwrap();
+        bucket.write(&mark(&hash, "blue"), &mut b"1".as_slice()).await.unwrap();
         let blobs = Blobs::open(dir.path(), Some(bucket), 100).await.unwrap();
-        blobs.add_tenant("blue", &hash).await.unwrap();
         (blobs, hash, dir)
     }
 
     async fn pieces(blobs: &Blobs, hash: &BlobHash) -> Vec<Result<Bytes, io::ErrorKind>> {
-        blobs.read(hash).await.unwrap().unwrap().0.map_err(|error| error.kind()).collect().await
+        blobs.read_for_download(hash).await.unwrap().unwrap().0.map_err(|error| error.kind()).collect().await
     }
 
     #[tokio::test]
@@ -185,10 +177,11 @@ mod tests {
 
     #[tokio::test]
     async fn p38_each_kind_of_reader_refuses_the_wrong_content_and_removes_it() {
-        for reader in ["whole", "range", "tenant", "verify"] {
+        for reader in ["whole", "stream", "range", "tenant", "verify"] {
             let (blobs, hash, _dir) = uploaded(b"wrong").await;
             match reader {
                 "whole" => assert_eq!(pieces(&blobs, &hash).await, [Err(io::ErrorKind::InvalidData)]),
+                "stream" => assert!(blobs.read(&hash).await.unwrap().is_none()),
                 "range" => assert_eq!(blobs.read_range(&hash, 1, 2).await.unwrap(), None),
                 "tenant" => assert_eq!(blobs.renew_for("blue", &hash).await.unwrap(), None),
                 _ => blobs.verify(&hash).await.unwrap(),
@@ -204,5 +197,17 @@ mod tests {
         blobs.put_shown(&hash, BlobKind::Source, content).await.unwrap();
         assert_eq!(pieces(&blobs, &hash).await, [Ok(Bytes::from_static(RIGHT))]);
         assert_eq!(blobs.renew_for("blue", &hash).await.unwrap(), None);
+    }
+
+    #[tokio::test]
+    async fn p38_the_mark_of_an_upload_is_void_for_any_other_object() {
+        let (blobs, hash, _dir) = uploaded(b"wrong").await;
+        let store = &blobs.bucket.as_ref().unwrap().store;
+        for attributes in [Attributes::new(), Unchecked { upload: "2".to_owned() }.attributes()] {
+            store.put_opts(&name(&hash).into(), PutPayload::from_static(RIGHT), attributes.into()).await.unwrap();
+            assert_eq!(blobs.renew_for("blue", &hash).await.unwrap(), None);
+        }
+        blobs.add_tenant("blue", &hash).await.unwrap();
+        assert_eq!(blobs.renew_for("blue", &hash).await.unwrap(), Some(5));
     }
 }

@@ -22,8 +22,8 @@ use super::api::Api;
 use super::{RemoteError, collect, http};
 use crate::metrics::BUCKET_UNREACHABLE;
 
-/// Smaller blobs pass through the coordinator. An upload to the bucket takes three requests to the coordinator and ten
-/// to S3, one after another, which is slower than carrying a few megabytes.
+/// Smaller blobs pass through the coordinator, in one request. An upload to the bucket takes three requests to the
+/// coordinator and about ten to S3, one after another. The value is an estimate of where that begins to pay.
 const BYTES_MIN: u64 = 4 * 1024 * 1024;
 
 /// The time limit for a probe and for connecting. A firewall that drops packets delays a worker's first large blob by
