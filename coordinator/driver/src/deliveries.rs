@@ -25,15 +25,17 @@ const EVENTS_MAX: usize = 2_000;
 /// Heartbeats are small, so they need little memory.
 const PREFETCH_HEARTBEATS: u16 = 256;
 
-/// The limit of unacknowledged output messages. Most are small, and many must share a transaction. At 256 KiB each they
-/// would hold 32 MiB, but one worker sends only 8 MiB at a time (P15).
-const PREFETCH_OUTPUT: u16 = 128;
+/// The limit of unacknowledged output messages. Most are small, and a full batch of events needs as many, because each
+/// step that prints sends at least one. At 256 KiB each they would hold 128 MiB, but that takes 16 workers that all send
+/// faster than the store writes (P15).
+const PREFETCH_OUTPUT: u16 = 512;
 
 /// About how much output a batch has at most. Its transaction takes about 30 ms, which is the longest that a result can
 /// wait behind output. Meanwhile the output is in memory three times: as segments, as rows and inside the database.
 const OUTPUT_BYTES_MAX: usize = 3 * 1024 * 1024;
 
-/// The same for a batch that somebody is waiting for, because it has events or requests.
+/// The same for a batch that somebody is waiting for, because it has events or requests. One more row is allowed for
+/// each event, so that the logs of short steps keep up with their results.
 const OUTPUT_BYTES_BESIDE_RESULTS: usize = OUTPUT_BYTES_MAX / 8;
 
 /// Storing the output of one more attempt takes as long as storing this many more bytes.
@@ -114,11 +116,12 @@ impl Deliveries {
             }
             taken
         };
-        let has_events = take(InboundQueue::Events, events, EVENTS_MAX, wire::count) > 0;
+        let events = take(InboundQueue::Events, events, EVENTS_MAX, wire::count);
         take(InboundQueue::Heartbeats, heartbeats, PREFETCH_HEARTBEATS.into(), |_| 1);
         self.output_paused_until.take_if(|until| *until <= Instant::now());
         if self.output_paused_until.is_none() {
-            let limit = if is_awaited || has_events { OUTPUT_BYTES_BESIDE_RESULTS } else { OUTPUT_BYTES_MAX };
+            let beside_results = OUTPUT_BYTES_MAX.min(OUTPUT_BYTES_BESIDE_RESULTS + events * ROW_BYTES);
+            let limit = if is_awaited || events > 0 { beside_results } else { OUTPUT_BYTES_MAX };
             let taken = take(InboundQueue::Output, output, limit, |body| body.len() + ROW_BYTES * wire::count(body));
             let messages = ready.iter().filter(|(source, _)| *source == InboundQueue::Output).count();
             self.has_little_output = taken < limit && messages < usize::from(PREFETCH_OUTPUT / 2);

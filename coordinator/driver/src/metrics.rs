@@ -142,7 +142,7 @@ pub const METRICS: &[MetricDoc] = &[
         "Output messages that arrived while earlier output of the same step was still missing (P14).",
         &[],
     ),
-    counter("longshore_log_chunks_total", "Chunks of step logs that were moved from the database into files.", &[]),
+    counter("longshore_log_chunks_total", "Compressed chunks that have replaced rows of step logs.", &[]),
     DEAD_LETTERS_METRIC,
     counter(
         "longshore_returned_total",

@@ -108,12 +108,12 @@ pub enum Request {
         /// Receives the snapshots.
         reply: oneshot::Sender<Vec<SnapshotView>>,
     },
-    /// Describe these snapshots, if live workers have listed them.
+    /// Describe these snapshots.
     SnapshotsNamed {
         /// The snapshots' names.
         names: Vec<SnapshotId>,
-        /// Receives the snapshots.
-        reply: oneshot::Sender<Vec<SnapshotView>>,
+        /// Receives the snapshots, or `None` while a new leader lacks the lists of some workers.
+        reply: oneshot::Sender<Option<Vec<SnapshotView>>>,
     },
     /// List the blobs that unfinished runs have uploaded.
     BlobsInUse {
@@ -249,7 +249,8 @@ impl Request {
             | Self::Documents { reply, .. }
             | Self::Cleanup { reply, .. }
             | Self::RemoveSnapshots { reply, .. } => reply.is_closed(),
-            Self::Snapshots { reply } | Self::SnapshotsNamed { reply, .. } => reply.is_closed(),
+            Self::Snapshots { reply } => reply.is_closed(),
+            Self::SnapshotsNamed { reply, .. } => reply.is_closed(),
             Self::BlobsInUse { reply } => reply.is_closed(),
             Self::Queue { reply } => reply.is_closed(),
             Self::Running { reply, .. } => reply.is_closed(),

@@ -88,7 +88,9 @@ async fn p14_the_log_of_a_finished_step_says_if_its_end_has_not_arrived() {
     let fleet = Fleet::start().await;
     let (mut worker, job) = printing(&fleet).await;
     worker.finished(&job, Outcome::Passed, Offsets { stdout: 4, stderr: 0 }).await;
-    fleet.settled(job.run).await;
+    while fleet.show(job.run).await.summary.outcome.is_none() {
+        tokio::task::yield_now().await;
+    }
     let of_run = format!("/v1/runs/{}/logs", job.run);
     let of_step = format!("{of_run}?step=build");
     for text in <[_; 2]>::from(tokio::join!(fleet.text(&of_run), fleet.text(&of_step))) {

@@ -6,11 +6,12 @@ use longshore_core::LOST_WORKERS_KEPT;
 use longshore_core::journal::{CacheRecord, Entry};
 use longshore_core::view::{RunOutcome, RunSummary};
 use longshore_protocol::transfer::Location;
-use longshore_protocol::{BlobHash, RunId};
+use longshore_protocol::{BlobHash, RunId, SnapshotId};
 use longshore_storage::store::batch::{Batch, RunRow};
 use longshore_storage::store::cleanup::{Age, CleanupChange, Expired, Expiry, FORMER_LAYERS, NewReference, Target};
 use longshore_storage::store::recover::JournalRow;
 use longshore_storage::store::runs::{Cursor, RunFilter, RunPhase};
+use longshore_wire::retention::KeptSnapshot;
 use longshore_wire::runs::SANDBOX_LABEL;
 
 use super::TestDatabase;
@@ -114,7 +115,7 @@ pub async fn a_new_leader_leaves_out_the_workers_that_were_lost_long_ago(databas
     store.save(epoch, &Batch { runs: vec![run_row(1, open, false)], ..entries(journal) }).await.unwrap();
     let replayed = numbers(store.entries_to_replay().await.unwrap());
     assert_eq!((&replayed[..5], replayed.len()), (&[5, 6, 7, 8, 10][..], 4 + 2 * LOST_WORKERS_KEPT));
-    let [first, owner, new] = ["w1", "owner", "new"].map(|name| name.parse().unwrap());
+    let [first, owner, new] = ["W1", "owner", "new"].map(|name| name.parse().unwrap());
     assert_eq!(numbers(store.workers_for_writer(&[first, new].into()).await.unwrap()), [1, 2, 3]);
 
     let with_queues = store.lost_workers(7, 9).await.unwrap();
@@ -172,6 +173,21 @@ pub async fn p27_the_index_follows_retries_cache_records_and_deletions(database:
     assert_eq!(store.deleted_runs(None, 9).await.unwrap(), []);
     assert_eq!(store.referenced_blobs(&[own, shared.clone(), layer]).await.unwrap(), [shared].into());
     assert_eq!(sizes().await, (0, vec![]));
+}
+
+/// A worker can report any text as the name of a snapshot.
+pub async fn no_name_of_a_snapshot_fails_a_transaction(database: &impl TestDatabase) {
+    let store = database.open().await;
+    let epoch = store.take_epoch("t").await.unwrap().unwrap();
+    let run = RunId::new();
+    let long = (0..100_u8).map(|byte| BlobHash::of(&[byte]).to_string()).collect();
+    let names = ["usual".to_owned(), "a\0b".to_owned(), long].map(SnapshotId);
+    let kept = KeptSnapshot { run, step: None, engine: "e\0".into(), copies: [].into(), bytes: None };
+    let target = |name| Target::Snapshot(name, kept.clone());
+    let reference = |name| NewReference { run, tenant: "default".to_owned(), submitted_at_ms: 1, target: target(name) };
+    let cleanup = vec![CleanupChange::References(names.clone().map(reference).into())];
+    store.save(epoch, &Batch { runs: vec![run_row(1, run, true)], ..changes(cleanup) }).await.unwrap();
+    assert_eq!(store.keepers(&names, None).await.unwrap()[&names[0]], (1, kept));
 }
 
 fn numbers(rows: Vec<JournalRow>) -> Vec<u64> {

@@ -91,6 +91,7 @@ macro_rules! store_contract {
             long_history::a_list_has_the_runs_that_match_whichever_index_it_walks,
             long_history::a_finished_run_is_recalled_with_the_entries_of_its_own_workers,
             long_history::a_new_leader_leaves_out_the_workers_that_were_lost_long_ago,
+            long_history::no_name_of_a_snapshot_fails_a_transaction,
             long_history::p27_the_index_follows_retries_cache_records_and_deletions,
         );
     };

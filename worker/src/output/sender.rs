@@ -195,7 +195,10 @@ impl<'a, E: Engine> Sender<'a, E> {
     /// Publishes messages until they are confirmed. Gathered output travels with that of the worker's other attempts.
     fn publish(&mut self, messages: Vec<Outgoing>) -> BoxFuture<'a, bool> {
         self.is_awaited = false;
-        match self.gathered_until.take() {
+        let turn = self.gathered_until;
+        // An unfinished line follows in the same turn.
+        self.gathered_until = turn.filter(|_| self.partials_due);
+        match turn {
             Some(_) => self.context.publish_gathered(messages).boxed(),
             None => self.context.publish_until_confirmed(messages, "output").boxed(),
         }

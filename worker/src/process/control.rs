@@ -9,6 +9,7 @@ use longshore_engine::Engine;
 use longshore_protocol::broker::{BrokerError, Consumer, Delivery, dead_letter};
 use longshore_protocol::control::{Control, ControlMessage};
 use longshore_protocol::event::AttemptId;
+use longshore_protocol::inventory::OLD_LEADER_PROBE;
 use longshore_protocol::process::{self, blocking, watch};
 use longshore_protocol::{Epoch, SnapshotId, wire};
 use tokio::sync::mpsc;
@@ -196,7 +197,13 @@ impl<E: Engine> Controller<'_, E> {
             Control::Resolve { run, reference, pull, images } => {
                 self.orders.start(Order::Resolve { run, reference, pull, images });
             }
-            Control::Evict { snapshots } => drop(self.evictions.send_replace(snapshots)),
+            Control::Evict { snapshots } => {
+                // A leader before 0.5.0 has taken over, and it cannot read output that shares a body.
+                if snapshots.iter().any(|snapshot| snapshot.as_str() == OLD_LEADER_PROBE) {
+                    attempts.stop_all_gathering();
+                }
+                self.evictions.send_replace(snapshots);
+            }
             Control::Drain { draining } => self.drain(draining).await,
             Control::Debug { session } => debug::relay::start(self.context, session),
             Control::Refused { reason } => return Err(WorkerError::Refused { reason }),

@@ -356,6 +356,13 @@ impl Attempts {
         }
     }
 
+    /// P15: from now on, the attempts that the worker has send their output at once.
+    pub(crate) fn stop_all_gathering(&self) {
+        for row in self.lock().attempts.values() {
+            row.progress.send_if_modified(|progress| progress.gathering.take().is_some());
+        }
+    }
+
     /// P15: records whether somebody follows the attempt's log.
     pub(crate) fn follow(&self, key: AttemptKey, followed: bool) {
         if let Some(row) = self.lock().attempts.get(&key) {

@@ -59,6 +59,7 @@ async fn p15_output_is_held_back_only_while_nobody_waits_for_it() {
 #[tokio::test]
 async fn p15_the_gathered_output_of_several_attempts_shares_a_message() {
     let mut fleet = Fleet::new().await;
+    fleet.slots = 2;
     let (worker, _) = fleet.started().await;
     let script = "echo line; sleep 0.02; ".repeat(500);
     for step in ["a", "b"] {

@@ -78,6 +78,18 @@ pub(super) struct Followed {
 }
 
 impl Followed {
+    /// Forgets the late logs whose last lines have arrived by now. Returns whether there were any.
+    async fn drop_completed(&mut self) -> Result<bool, ChunkError> {
+        let before = self.late.len();
+        for (step, attempt) in std::mem::take(&mut self.late) {
+            let attempts = find_log(&*self.store, self.selection.run, &step).await?.map_or_default(|log| log.attempts);
+            if !attempts.iter().any(|view| view.attempt == attempt && view.log_closed) {
+                self.late.push((step, attempt));
+            }
+        }
+        Ok(self.late.len() < before)
+    }
+
     async fn is_complete(&self) -> Result<bool, ChunkError> {
         let run = self.selection.run;
         if self.store.summary(run).await?.is_none_or(|(summary, done)| done || summary.detached) {
@@ -243,6 +255,9 @@ impl<T: Item> LogStream<T> {
             self.next = items.into();
             return Ok(());
         }
+        if is_complete && self.followed.drop_completed().await? {
+            return Ok(());
+        }
         if is_complete {
             for (step, attempt) in self.followed.late.drain(..) {
                 self.next.push_back((self.last, T::unknown_end(step, attempt, NOT_COMPLETE.to_owned())));
@@ -261,6 +276,8 @@ impl<T: Item> LogStream<T> {
                 self.woken = self.audience.turn().await;
                 self.over = !running;
             } else {
+                // Read again even if other followers have, because a log can end without a change of its own.
+                self.woken = Instant::now();
                 self.next.push_back((self.last, T::keep_alive()));
             }
         }

@@ -3,7 +3,8 @@
 //!
 //! [`Core::apply`] hands each input to one file: `events` and `heartbeats` handle workers' messages, `cancel` and
 //! `deadlines` end steps, and `retry` reopens a run for the user. They append entries. `derived` updates timers and
-//! queues after each entry, and `next` looks at every step that changed, until nothing is left to decide.
+//! queues after each entry, and `next` looks at every step that changed, until nothing is left to decide. `holds` then
+//! updates the `backlog`, an index of what waits.
 //!
 //! `evaluate` looks at the results that a ready step uses, `approval` lets it wait for a person, `secrets` says which
 //! worker may read which secrets (P29). `split` checks that the parts of a step have listed the same tests.
@@ -18,9 +19,10 @@
 //! and `stored_pins` gives rows that name the same image the same content. `sources` decides whether a snapshot made
 //! from different source files is a cache hit (P36). `pull_policy` says which copy of an image a run accepts, and
 //! `rate_limits` waits for a registry that answers 429. `locality` sends sandboxes and rows to the hosts that have
-//! their images.
+//! their images, which `inventory` learns from heartbeats. `sample` limits how many hosts a placement compares.
 
 mod approval;
+mod backlog;
 mod cache;
 mod cancel;
 mod cleanup;
@@ -34,7 +36,9 @@ mod exclusive;
 mod fill_queues;
 mod follow;
 mod heartbeats;
+mod holds;
 mod images;
+mod inventory;
 mod locality;
 mod logs;
 mod next;
@@ -48,6 +52,7 @@ mod room;
 mod row_restarts;
 mod row_retries;
 mod rows;
+mod sample;
 mod sandboxes;
 mod scarce_images;
 mod secrets;
@@ -64,8 +69,11 @@ use longshore_protocol::control::Control;
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::{Epoch, ExecutionId, Incarnation, PoolName, RunId, WorkerId};
 
+use self::backlog::Backlog;
+pub(crate) use self::backlog::Bucket;
 pub(super) use self::dispatch::spec_of;
 pub(crate) use self::fill_queues::group_member;
+pub(crate) use self::holds::Hold;
 use self::images::Resolving;
 use self::rate_limits::RateLimit;
 pub use self::retry::NotRetried;
@@ -97,6 +105,8 @@ pub struct Core {
     deadlines: BTreeSet<(Millis, RunId)>,
     shares: FairShare,
     pub(super) ready: Ready,
+    /// What waits and why, for the queue view and the gauges.
+    pub(super) backlog: Backlog,
     pub(super) groups: Groups,
     run_groups: RunGroups,
     pub(super) slots: Slots,
@@ -321,6 +331,7 @@ impl Core {
     /// P8: a new leader grants every worker a full lease, and looks at every unsettled step once.
     fn lead(&mut self, epoch: Epoch, now: Millis) {
         self.epoch = epoch;
+        self.await_lists();
         for worker in self.state.workers.keys() {
             self.fleet.heard_now(worker);
         }

@@ -7,20 +7,21 @@
 mod image_hosts;
 mod logs;
 mod queues;
+mod snapshots;
 mod transfers;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
+use std::sync::Arc;
 
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::heartbeat::Heartbeat;
-use longshore_protocol::{ImageHash, Incarnation, SnapshotId, WorkerId};
+use longshore_protocol::{ImageHash, Incarnation, RunId, SnapshotId, WorkerId};
 
 pub(crate) use self::image_hosts::{ImageHosts, Presence};
 pub(crate) use self::logs::{Logs, StoredNotice};
 pub(crate) use self::queues::Queues;
 pub(crate) use self::transfers::{Copies, Transfers};
-use super::journal::Millis;
+use super::journal::{ImageName, Millis};
 
 #[derive(Debug, Default)]
 pub(crate) struct Fleet {
@@ -35,8 +36,18 @@ pub(crate) struct Fleet {
     pub(crate) logs: Logs,
     pub(crate) transfers: Transfers,
     pub(crate) image_hosts: ImageHosts,
+    /// The images for which a large pool was searched lately, each with the tick of the search (P24).
+    pub(crate) image_searches: BTreeMap<ImageName, u64>,
     /// The workers that reported a snapshot. INVARIANT: the exact reverse of [`WorkerStatus::snapshots`].
-    held_by: BTreeMap<SnapshotId, BTreeSet<WorkerId>>,
+    held_by: snapshots::Holders,
+    /// The live workers that have not listed their snapshots since this coordinator took over.
+    pub(crate) awaited_lists: BTreeSet<WorkerId>,
+    /// The steps whose cache lookups wait until one of those workers has listed a snapshot, or none is left.
+    pub(crate) awaited_copies: BTreeMap<SnapshotId, BTreeSet<(RunId, usize)>>,
+    /// How many workers were asked for their whole lists in this tick.
+    pub(crate) lists_asked: u32,
+    /// The ids that have capitals, by their spelling in the names of snapshots.
+    pub(crate) by_lower_case: BTreeMap<String, WorkerId>,
     /// For each image reference, the image that it stood for when a step last used it. This helps to guess which hosts
     /// have a step's cached files. INVARIANT: at most [`IMAGES_MAX`] entries.
     images: BTreeMap<String, ImageHash>,
@@ -54,8 +65,14 @@ pub(crate) struct WorkerStatus {
     /// The number of free slots. `None` before the first heartbeat.
     pub(crate) slots_free: Option<u32>,
     /// The snapshots on the worker's Engine.
-    pub(crate) snapshots: BTreeSet<SnapshotId>,
-    /// When the worker listed its snapshots.
+    pub(crate) snapshots: BTreeSet<Arc<SnapshotId>>,
+    /// The listed snapshots that the worker was told to remove since its last heartbeat. They are not in `snapshots`.
+    removing: BTreeSet<SnapshotId>,
+    /// The version of the worker's lists that this leader holds (P7).
+    pub(crate) inventory_version: Option<u64>,
+    /// The tick at which the worker was asked for its whole lists, if it has not answered.
+    pub(crate) lists_asked: Option<u64>,
+    /// When the worker listed its snapshots, or 0 if it has not yet.
     pub(crate) listed_at_ms: Millis,
     pub(crate) parked: u32,
     pub(crate) spares: Option<std::num::NonZeroUsize>,
@@ -89,7 +106,10 @@ impl Fleet {
     pub(crate) fn joined(&mut self, worker: &WorkerId) {
         self.unjoined.remove(worker);
         self.image_hosts.forget(worker);
-        self.set_snapshots(worker, BTreeSet::new());
+        self.set_snapshots(worker, &[]);
+        if worker.as_str().bytes().any(|byte| byte.is_ascii_uppercase()) {
+            self.by_lower_case.insert(worker.as_str().to_ascii_lowercase(), worker.clone());
+        }
         let status = WorkerStatus { heard_at: self.tick, ..WorkerStatus::default() };
         self.workers.insert(worker.clone(), status);
     }
@@ -108,45 +128,6 @@ impl Fleet {
 
     pub(crate) fn slots_free(&self, worker: &WorkerId) -> Option<u32> {
         self.workers.get(worker)?.slots_free
-    }
-
-    /// Records the snapshots that a worker lists. Returns the snapshots that are new since its previous list.
-    pub(crate) fn set_snapshots(&mut self, worker: &WorkerId, snapshots: BTreeSet<SnapshotId>) -> Vec<SnapshotId> {
-        let status = self.workers.entry(worker.clone()).or_default();
-        for gone in status.snapshots.difference(&snapshots) {
-            if self.held_by.get_mut(gone).is_some_and(|workers| workers.remove(worker) && workers.is_empty()) {
-                self.held_by.remove(gone);
-            }
-        }
-        let new: Vec<SnapshotId> = snapshots.difference(&status.snapshots).cloned().collect();
-        for new in &new {
-            self.held_by.entry(new.clone()).or_default().insert(worker.clone());
-        }
-        status.snapshots = snapshots;
-        new
-    }
-
-    /// Called when a worker was told to remove its copy of a snapshot. If a later heartbeat still lists the copy, the
-    /// copy counts as new.
-    pub(crate) fn forget_copy(&mut self, worker: &WorkerId, snapshot: &SnapshotId) {
-        self.status(worker).snapshots.remove(snapshot);
-        if self.held_by.get_mut(snapshot).is_some_and(|workers| workers.remove(worker) && workers.is_empty()) {
-            self.held_by.remove(snapshot);
-        }
-        if let Some(copies) = self.transfers.get_mut(snapshot) {
-            copies.fetched.remove(worker);
-        }
-    }
-
-    /// Every snapshot that a worker has listed, with those workers.
-    pub(crate) fn snapshots(&self) -> impl Iterator<Item = (&SnapshotId, &BTreeSet<WorkerId>)> {
-        self.held_by.iter()
-    }
-
-    /// The workers that listed a snapshot, or fetched it since.
-    pub(crate) fn with_copy<'a>(&'a self, snapshot: &SnapshotId) -> impl Iterator<Item = &'a WorkerId> + use<'a> {
-        let fetched = self.transfers.get(snapshot).map(|copies| &copies.fetched);
-        self.held_by.get(snapshot).into_iter().chain(fetched).flatten()
     }
 
     /// The reason why a live worker might take no steps for a long time, as a message for the user (P27, P30). Steps
@@ -178,14 +159,6 @@ impl Fleet {
     /// content is appended to the name if it is known.
     pub(crate) fn cached_name(&self, cached: &SnapshotId, reference: &str) -> SnapshotId {
         self.images.get(reference).map_or_else(|| cached.clone(), |image| cached.on_image(*image))
-    }
-
-    /// The workers that have reported this snapshot. For a cached snapshot, this [includes](SnapshotId::is_under) names
-    /// that consist of `name` followed by an image's hash.
-    pub(crate) fn who_has<'a>(&'a self, name: &'a SnapshotId) -> impl Iterator<Item = &'a WorkerId> {
-        let from_there = self.held_by.range((Bound::Included(name), Bound::Unbounded));
-        let of_name = from_there.take_while(|(snapshot, _)| snapshot.as_str().starts_with(name.as_str()));
-        of_name.filter(|(snapshot, _)| snapshot.is_under(name)).flat_map(|(_, workers)| workers)
     }
 
     /// Whether an attempt's buffered output has used up the disk space that the worker allows it (P15).

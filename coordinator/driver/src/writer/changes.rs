@@ -47,6 +47,8 @@ pub(super) struct Changes {
     pub(super) unknown_workers: UnknownWorkers,
     /// New bytes of output.
     pub(super) output: Offsets,
+    /// Whether some output of the batch was gathered by its worker.
+    pub(super) has_gathered_output: bool,
     /// Whether some output of the batch was not gathered, so that somebody may be waiting for the output after it.
     pub(super) has_urgent_output: bool,
     /// Logs whose unfinished lines changed.

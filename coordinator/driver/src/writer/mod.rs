@@ -177,7 +177,7 @@ impl Writer {
         self.send_secrets(&mut changes).await?;
         self.store_time += decided.elapsed();
         self.logs.write(&mut self.counters.change, &mut changes.batch);
-        let is_gathered = !changes.has_urgent_output && !changes.batch.log_rows.is_empty();
+        let is_gathered = changes.has_gathered_output && !changes.has_urgent_output;
         let holds_up_sealing = !self.sealed.is_empty() && self.logs.sealer.has_due();
         if changes.is_empty() && !renew && !holds_up_sealing {
             // Skip the transaction, because there is nothing to save. The batch had, for example, only an unchanged

@@ -23,6 +23,7 @@ impl Writer {
         });
         // A worker does not hold back this much, so its step prints fast and may be waiting for room in its spool.
         let is_bulk = runs.iter().map(|run| run.weight() as u64).sum::<u64>() >= GATHER_BYTES_MAX;
+        changes.has_gathered_output |= is_gathered;
         changes.has_urgent_output |= is_bulk || !is_gathered;
         match check {
             OutputCheck::Current => self.store_output(claim, runs, partial, changes),

@@ -29,8 +29,9 @@ impl Writer {
             Input::Heartbeat(heartbeat) => {
                 // P27: a host may evict only the snapshots that were made by this fleet's workers. It asks again, so the
                 // heartbeat need not wait for them.
-                let makers = heartbeat.evictable.iter().filter_map(|snapshot| snapshot.owner()?.parse().ok());
-                unknown.workers.extend(makers.filter(is_unknown));
+                let makers =
+                    heartbeat.offered_for_eviction().iter().filter_map(|snapshot| snapshot.owner()?.parse().ok());
+                unknown.workers.extend(makers.filter(|maker| !self.core.knows_maker(maker)));
                 Vec::from_iter(is_unknown(&heartbeat.worker).then(|| heartbeat.worker.clone()))
             }
             // P32: a retried row keeps the results of steps only if their workers are known.

@@ -2,8 +2,13 @@
 -- A coordinator of 0.4.0 may still lead after this migration. The triggers keep the new tables right for its writes too.
 -- A restore drops the tables, but not the functions.
 
--- Each transaction of a leader begins with this table. So a leader waits here, and cannot deadlock with the migration.
+-- Each transaction of a leader begins with this table, so a leader cannot deadlock with the migration. If the migration
+-- takes longer than the leader waits for a lock, nobody leads until it is done. Reads of runs wait for it too.
 LOCK TABLE epoch IN EXCLUSIVE MODE;
+
+-- A restore by 0.4.0 drops only the tables that it knows, and so leaves these behind.
+DROP TABLE IF EXISTS
+    recorded_runs, run_references, referenced_blobs, kept_bytes, deleted_runs, worker_entries, known_workers;
 
 ALTER TABLE runs ADD COLUMN recorded BIGINT NOT NULL DEFAULT 0;
 CREATE INDEX runs_unrecorded ON runs (run) WHERE CAST(recorded <> change AS INTEGER) = 1;
@@ -125,13 +130,14 @@ CREATE TABLE worker_entries (
 );
 INSERT INTO worker_entries (worker, seq, type)
     SELECT parsed ->> 'worker', seq, parsed ->> 'type' FROM journal, stored_json(entry) AS parsed
-    WHERE run IS NULL AND worker IS NULL;
+    WHERE run IS NULL AND worker IS NULL AND parsed ->> 'worker' IS NOT NULL;
 
 CREATE TABLE known_workers (
     worker     TEXT COLLATE "C" PRIMARY KEY,
     lost_at_ms BIGINT,
     has_queues BOOLEAN NOT NULL
 );
+CREATE INDEX workers_in_lower_case ON known_workers (lower(worker));
 CREATE INDEX workers_by_loss ON known_workers (lost_at_ms);
 CREATE INDEX workers_with_queues ON known_workers (lost_at_ms) WHERE has_queues;
 INSERT INTO known_workers (worker, lost_at_ms, has_queues)

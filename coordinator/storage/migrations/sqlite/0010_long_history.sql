@@ -99,6 +99,7 @@ CREATE TABLE known_workers (
     lost_at_ms INTEGER,         -- NULL while it has a lease
     has_queues BOOLEAN NOT NULL -- until a cleanup has deleted them
 ) WITHOUT ROWID;
+CREATE INDEX workers_in_lower_case ON known_workers (lower(worker));
 CREATE INDEX workers_by_loss ON known_workers (lost_at_ms);
 CREATE INDEX workers_with_queues ON known_workers (lost_at_ms) WHERE has_queues;
 INSERT INTO known_workers (worker, lost_at_ms, has_queues)

@@ -29,7 +29,7 @@ pub struct OpenLogs {
     pub sealer: Sealer,
 }
 
-/// The state of one log's *open end*: the lines that are not in a chunk yet.
+/// How far a log has come, and the output that is still in memory.
 #[derive(Debug, Default)]
 struct OpenEnd {
     /// How many bytes of each stream were accepted. INVARIANT: all output from 0 up to these offsets has arrived, and

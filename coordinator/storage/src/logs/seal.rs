@@ -5,6 +5,7 @@
 //! and the writer saves the chunks.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use longshore_protocol::RunId;
 use longshore_protocol::event::AttemptId;
@@ -14,7 +15,7 @@ use longshore_wire::logs::packed::{Chunk, UnreadableLog, unpack};
 use super::chunks::{CHUNK_BYTES, ChunkError, ChunkFiles};
 use crate::store::Store;
 use crate::store::batch::ChunkRow;
-use crate::store::log_rows::UnsealedRows;
+use crate::store::log_rows::{UNSEALED_ROWS_MAX, UnsealedRows};
 
 /// The most rows in a chunk. A log that grows slowly gets there in minutes, and would need hours for [`CHUNK_BYTES`].
 const CHUNK_ROWS: u64 = 256;
@@ -22,15 +23,18 @@ const CHUNK_ROWS: u64 = 256;
 /// A closed log with fewer rows than this stays as it is, because a chunk takes as much space as a row or two.
 const CLOSED_ROWS_MIN: u64 = 4;
 
-/// A chunk that is not full and compresses to at most this size stays in the database. A file for each short log would
+/// A chunk of less than [`CHUNK_BYTES`] that compresses to at most this size stays in the database. A file for each short log would
 /// cost an inode or a request to a bucket.
 const SMALL_BYTES_MAX: usize = 32 * 1024;
 
 /// How many tasks seal logs at once. Each holds its logs' lines in memory, and uses one of the store's connections.
 const TASKS_MAX: usize = 2;
 
-/// About how much one task seals. The transaction that saves its chunks deletes as many rows, in about 10 ms.
+/// About how much one task seals. The transaction that saves its chunks deletes as many rows.
 const TASK_SIZE: Size = Size { rows: 4_096, weight: 4 * CHUNK_BYTES };
+
+/// How long a task waits after a failure, before it makes room for the next task.
+const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// The size of some rows of a log.
 #[derive(Clone, Copy, Debug, Default)]
@@ -67,8 +71,8 @@ struct Unsealed {
     /// The rows that this leader has written. Those of earlier leaders are not counted, so that a new leader need not
     /// read any. They are sealed with the next chunk.
     size: Size,
-    /// Whether earlier leaders may have written enough rows to seal the log when it closes.
-    has_older_rows: bool,
+    /// How many rows earlier leaders may have left, up to the number that a task reads.
+    older_rows: u64,
     is_closed: bool,
     /// Whether the log is in `due`, or a task has it.
     is_ordered: bool,
@@ -78,7 +82,7 @@ struct Unsealed {
 #[derive(Clone, Debug)]
 pub struct SealOrder {
     claim: AttemptId,
-    /// Whether all rows of the log are saved, so that the last chunk need not be full.
+    /// Whether all rows of the log are saved, so that the last chunk may be a short one.
     is_closed: bool,
 }
 
@@ -87,13 +91,15 @@ pub struct SealOrder {
 pub struct Sealed {
     order: SealOrder,
     chunks: Vec<ChunkRow>,
+    /// Whether the log has rows that the task has not read.
+    has_more: bool,
 }
 
 impl Sealer {
     /// Takes over a log in which earlier leaders have stored this many lines.
     pub(super) fn inherit(&mut self, claim: &AttemptId, lines: u64) {
-        if lines >= CLOSED_ROWS_MIN {
-            self.logs.entry(claim.clone()).or_default().has_older_rows = true;
+        if lines > 0 {
+            self.logs.entry(claim.clone()).or_default().older_rows = lines.min(UNSEALED_ROWS_MAX as u64);
         }
     }
 
@@ -116,7 +122,7 @@ impl Sealer {
     fn check(&mut self, claim: &AttemptId) {
         let Some(log) = self.logs.get_mut(claim).filter(|log| !log.is_ordered) else { return };
         let is_worth_a_chunk =
-            log.size.rows >= CLOSED_ROWS_MIN || log.size.weight > SMALL_BYTES_MAX as u64 || log.has_older_rows;
+            log.size.rows + log.older_rows >= CLOSED_ROWS_MIN || log.size.weight > SMALL_BYTES_MAX as u64;
         if log.size.fills(Size::CHUNK) || (log.is_closed && is_worth_a_chunk) {
             log.is_ordered = true;
             self.due.push_back(claim.clone());
@@ -137,7 +143,7 @@ impl Sealer {
         while let Some(claim) = self.due.pop_front_if(|_| !size.fills(TASK_SIZE)) {
             let log = &self.logs[&claim];
             size.add(log.size);
-            size.rows += if log.has_older_rows { CHUNK_ROWS } else { 0 };
+            size.rows += log.older_rows;
             orders.push(SealOrder { is_closed: log.is_closed, claim });
         }
         Some(orders)
@@ -147,17 +153,19 @@ impl Sealer {
     pub fn finish(&mut self, results: Vec<Sealed>) -> Vec<ChunkRow> {
         self.tasks -= 1;
         let mut all = Vec::new();
-        for Sealed { order: SealOrder { claim, is_closed }, chunks } in results {
+        for Sealed { order: SealOrder { claim, is_closed }, chunks, has_more } in results {
             let Some(log) = self.logs.get_mut(&claim) else { continue };
-            log.is_ordered = false;
+            log.is_ordered = has_more;
             for chunk in &chunks {
                 log.size.rows = log.size.rows.saturating_sub(chunk.rows.len() as u64);
                 log.size.weight = log.size.weight.saturating_sub(chunk.weight);
             }
-            if is_closed {
+            if has_more {
+                self.due.push_back(claim);
+            } else if is_closed {
                 self.logs.remove(&claim);
             } else if log.is_closed || !chunks.is_empty() {
-                // After a failure, an open log waits for its next row, which avoids a tight loop.
+                // After a failure, an open log waits for its next row.
                 self.check(&claim);
             }
             all.extend(chunks);
@@ -184,18 +192,31 @@ pub async fn seal(store: &dyn Store, files: &ChunkFiles, orders: Vec<SealOrder>)
         tracing::error!(%error, "cannot read logs to seal them; their lines stay in the database");
         BTreeMap::new()
     });
+    if found.is_empty() {
+        tokio::time::sleep(RETRY_AFTER).await;
+        return orders.into_iter().map(|order| Sealed { order, chunks: Vec::new(), has_more: true }).collect();
+    }
     let packed = blocking(move || {
-        let pack_log = |order: SealOrder| (pack(&order, found.remove(&order.claim).unwrap_or_default()), order);
+        let pack_log = |order: SealOrder| {
+            let rows = found.remove(&order.claim).unwrap_or_default();
+            (rows.has_more, pack(&order, rows), order)
+        };
         orders.into_iter().map(pack_log).collect::<Vec<_>>()
     });
     let mut results = Vec::new();
-    for (chunks, order) in packed.await {
-        let written = async { write_files(files, chunks?).await };
-        let chunks = written.await.unwrap_or_else(|error| {
-            tracing::error!(%error, run = %order.claim.run, "cannot seal a log; its lines stay in the database");
-            Vec::new()
-        });
-        results.push(Sealed { order, chunks });
+    let mut has_failed = false;
+    for (has_more, chunks, order) in packed.await {
+        match async { write_files(files, chunks?).await }.await {
+            Ok(chunks) => results.push(Sealed { order, chunks, has_more }),
+            Err(error) => {
+                tracing::error!(%error, run = %order.claim.run, "cannot seal a log; its lines stay in the database");
+                results.push(Sealed { order, chunks: Vec::new(), has_more: false });
+                has_failed = true;
+            }
+        }
+    }
+    if has_failed {
+        tokio::time::sleep(RETRY_AFTER).await;
     }
     results
 }
@@ -206,7 +227,7 @@ pub async fn seal(store: &dyn Store, files: &ChunkFiles, orders: Vec<SealOrder>)
 /// still write it.
 fn pack(
     order: &SealOrder,
-    UnsealedRows { is_of_data_row, rows }: UnsealedRows,
+    UnsealedRows { is_of_data_row, rows, has_more }: UnsealedRows,
 ) -> Result<Vec<ChunkRow>, UnreadableLog> {
     let mut chunks = Vec::new();
     let mut rest = rows.into_iter().peekable();
@@ -219,7 +240,7 @@ fn pack(
             content.push(&data)?;
             rows.push(place);
         }
-        if size.fills(Size::CHUNK) || order.is_closed {
+        if size.fills(Size::CHUNK) || (order.is_closed && !has_more) {
             let data = content.finish()?;
             let bytes = data.len() as u64;
             let claim = order.claim.clone();
@@ -232,8 +253,8 @@ fn pack(
 /// Moves the content of the large chunks into files.
 async fn write_files(files: &ChunkFiles, mut chunks: Vec<ChunkRow>) -> Result<Vec<ChunkRow>, ChunkError> {
     for chunk in &mut chunks {
-        let is_full = chunk.weight >= CHUNK_BYTES;
-        if let Some(data) = chunk.data.take_if(|data| is_full || data.len() > SMALL_BYTES_MAX) {
+        let is_large = chunk.weight >= CHUNK_BYTES;
+        if let Some(data) = chunk.data.take_if(|data| is_large || data.len() > SMALL_BYTES_MAX) {
             files.write(chunk.claim.run, &chunk.place(), &data).await?;
         }
     }

@@ -12,10 +12,11 @@ use longshore_protocol::{BlobHash, RunId, SnapshotId, WorkerId};
 use longshore_wire::retention::KeptSnapshot;
 use uuid::Uuid;
 
-/// How many references one [`CleanupChange::Released`] removes. That takes some tens of milliseconds.
+/// How many references one [`CleanupChange::Released`] removes. The limit keeps the writer's transaction short.
 pub const RELEASED_AT_ONCE: u32 = 2000;
 
-/// The run to which the index gives the former layers of a cache record that has changed. It counts as deleted.
+/// The run to which the index gives the former layers of a cache record that has changed. It counts as deleted, and
+/// no client may submit a run with its id.
 pub const FORMER_LAYERS: RunId = RunId(Uuid::nil());
 
 /// A change to the index.

@@ -68,11 +68,16 @@ pub struct RowPlace {
     pub lines: u64,
 }
 
-/// The rows of a log that are in no chunk.
+/// How many unsealed rows of one log are read at a time.
+pub const UNSEALED_ROWS_MAX: usize = 1_024;
+
+/// The first rows of a log that are in no chunk: at most [`UNSEALED_ROWS_MAX`], with about [`PAGE_BYTES`] at most.
 #[derive(Debug, Default)]
 pub struct UnsealedRows {
     /// Whether the log is that of a data row.
     pub is_of_data_row: bool,
     /// Each row with its [packed](longshore_wire::logs::packed::pack) lines, in order. A gap is not among them.
     pub rows: Vec<(RowPlace, Vec<u8>)>,
+    /// Whether the log has further rows.
+    pub has_more: bool,
 }

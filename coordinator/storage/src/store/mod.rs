@@ -220,7 +220,8 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// The entries of some workers, in order.
     fn entries_of_workers<'a>(&'a self, wanted: &'a WorkerEntries) -> Answer<'a, Vec<JournalRow>>;
 
-    /// The [current](WorkerEntries::current) entries of these workers. Used by the writer, which must not wait for readers.
+    /// The [current](WorkerEntries::current) entries of these workers. Case is ignored, because the name of a snapshot
+    /// has its worker's id in lower case. Used by the writer, which must not wait for readers.
     fn workers_for_writer<'a>(&'a self, workers: &'a BTreeSet<WorkerId>) -> Answer<'a, Vec<JournalRow>>;
 
     /// At most `limit` workers that were lost by this time and still have their queues, in the order of their losses.

@@ -249,7 +249,8 @@ impl PostgresStore {
     }
 }
 
-/// Whether a coordinator before 0.5.0 is connected, as during a rolling update. Those all give this name.
+/// Whether a coordinator before 0.5.0 is connected, as during a rolling update. Those have no version in their
+/// `application_name`.
 async fn has_older_coordinator(readers: &PgPool) -> Result<bool, StoreError> {
     let query = "SELECT EXISTS (SELECT 1 FROM pg_stat_activity WHERE application_name = 'longshore coordinator' \
                  AND datname = current_database() AND usename = current_user)";

@@ -106,7 +106,7 @@ impl Tables {
             StoredContent::Open(data) => Some((row.place, data.clone())),
             _ => None,
         });
-        UnsealedRows { is_of_data_row: self.is_of_data_row(claim), rows: rows.collect() }
+        UnsealedRows { is_of_data_row: self.is_of_data_row(claim), rows: rows.collect(), has_more: false }
     }
 
     pub fn small_chunk(&self, place: &ChunkPlace) -> Option<Vec<u8>> {

@@ -369,7 +369,12 @@ impl Store for SimStore {
     }
 
     fn workers_for_writer<'a>(&'a self, workers: &'a BTreeSet<WorkerId>) -> Answer<'a, Vec<JournalRow>> {
-        self.read(move |tables| Ok(tables.entries_of_workers(&WorkerEntries::current(workers.clone()))))
+        self.read(move |tables| {
+            let is_wanted =
+                |known: &WorkerId| workers.iter().any(|it| it.as_str().eq_ignore_ascii_case(known.as_str()));
+            Ok(tables
+                .entries_of_workers(&WorkerEntries::current(tables.workers().into_keys().filter(is_wanted).collect())))
+        })
     }
 
     fn lost_workers(&self, by_ms: Millis, limit: u32) -> Answer<'_, Vec<WorkerId>> {

@@ -10,7 +10,7 @@ use super::log_rows::{IS_OF_DATA_ROW, WITH_LOG, attempt_of};
 use super::{Connection, SqlStore};
 use crate::store::batch::{Batch, ChunkRow, LogEnd, LogRow, NewLog, RowContent};
 use crate::store::chunks::{ChunkPlace, RowIndex};
-use crate::store::log_rows::{RowPlace, UnsealedRows};
+use crate::store::log_rows::{PAGE_BYTES, RowPlace, UNSEALED_ROWS_MAX, UnsealedRows};
 use crate::store::recover::OpenLog;
 use crate::store::value::row;
 use crate::store::{StoreError, count, from_text, sql, to_json};
@@ -99,27 +99,48 @@ impl SqlStore {
         if has_older_coordinator(&self.readers).await? {
             return Ok(BTreeMap::new());
         }
-        let executions: BTreeSet<String> = logs.iter().map(|log| log.execution.to_string()).collect();
-        let query = format!(
-            "SELECT r.run, r.execution, r.attempt, r.change, r.first_line, r.lines, r.data, {IS_OF_DATA_ROW} \
-             FROM log_rows r {WITH_LOG} WHERE r.data IS NOT NULL AND r.execution{}",
-            in_list!("$1")
-        );
-        let query =
-            sqlx::query_as::<_, (String, String, i64, i64, i64, i64, Vec<u8>, bool)>(sqlx::AssertSqlSafe(query));
-        let rows = query.bind(list(executions)).fetch_all(&self.readers).await?;
         let mut found: BTreeMap<_, _> = logs.iter().map(|log| (log.clone(), UnsealedRows::default())).collect();
-        for (run, execution, attempt, change, first_line, lines, data, is_of_data_row) in rows {
-            if let Some(log) = found.get_mut(&claim_of(&run, &execution, attempt)?) {
-                let place = RowPlace { change: count(change), first_line: count(first_line), lines: count(lines) };
-                log.rows.push((place, data));
-                log.is_of_data_row = is_of_data_row;
-            }
-        }
-        for log in found.values_mut() {
-            log.rows.sort_unstable_by_key(|(place, _)| *place);
+        let changes = self.choose_unsealed(&mut found).await?;
+        let query = concat!("SELECT change, data FROM log_rows WHERE data IS NOT NULL AND change", in_list!("$1"));
+        let rows: Vec<(i64, Vec<u8>)> = sqlx::query_as(query).bind(list(changes)).fetch_all(&self.readers).await?;
+        let mut rows = BTreeMap::from_iter(rows);
+        for (place, data) in found.values_mut().flat_map(|log| &mut log.rows) {
+            let Some(read) = rows.remove(&sql(place.change)) else {
+                return Err(StoreError::Failed("another leader has sealed a log meanwhile".into()));
+            };
+            *data = read;
         }
         Ok(found)
+    }
+
+    /// Adds the places of their first unsealed rows to these logs, and returns the rows' changes. A log can have
+    /// gigabytes of rows after a time in which it could not be sealed.
+    async fn choose_unsealed(&self, logs: &mut BTreeMap<AttemptId, UnsealedRows>) -> Result<Vec<i64>, StoreError> {
+        let executions: BTreeSet<String> = logs.keys().map(|log| log.execution.to_string()).collect();
+        let query = format!(
+            "SELECT r.change, r.run, r.execution, r.attempt, r.first_line, r.lines, CAST(LENGTH(r.data) AS BIGINT), \
+             {IS_OF_DATA_ROW} FROM log_rows r {WITH_LOG} WHERE LENGTH(r.data) > 0 AND r.execution{}",
+            in_list!("$1")
+        );
+        let query = sqlx::query_as::<_, (i64, String, String, i64, i64, i64, i64, bool)>(sqlx::AssertSqlSafe(query));
+        let mut rows = query.bind(list(executions)).fetch_all(&self.readers).await?;
+        rows.sort_unstable_by_key(|(change, ..)| *change);
+        let mut chosen = Vec::new();
+        let mut bytes: BTreeMap<AttemptId, u64> = BTreeMap::new();
+        for (change, run, execution, attempt, first_line, lines, size, is_of_data_row) in rows {
+            let claim = claim_of(&run, &execution, attempt)?;
+            let Some(log) = logs.get_mut(&claim) else { continue };
+            let bytes = bytes.entry(claim).or_default();
+            log.is_of_data_row = is_of_data_row;
+            log.has_more = log.rows.len() == UNSEALED_ROWS_MAX || *bytes >= PAGE_BYTES;
+            if !log.has_more {
+                *bytes += count(size);
+                let place = RowPlace { change: count(change), first_line: count(first_line), lines: count(lines) };
+                log.rows.push((place, Vec::new()));
+                chosen.push(change);
+            }
+        }
+        Ok(chosen)
     }
 
     pub(super) async fn small_chunks(

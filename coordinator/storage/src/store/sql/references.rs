@@ -14,6 +14,9 @@ use crate::store::runs::RunFilter;
 use crate::store::value::row;
 use crate::store::{Journals, StoreError, count, from_json, from_text, sql, to_json};
 
+/// This is more than the name of an image may have, and less than an entry of a Postgres index.
+const NAME_BYTES_MAX: usize = 1000;
+
 pub(super) async fn write(change: &CleanupChange, to: &mut Connection) -> Result<(), StoreError> {
     match change {
         CleanupChange::References(references) => add(references, to).await,
@@ -32,8 +35,9 @@ pub(super) async fn write(change: &CleanupChange, to: &mut Connection) -> Result
 }
 
 async fn add(references: &[NewReference], to: &mut Connection) -> Result<(), StoreError> {
+    let references = references.iter().filter(|new| can_be_indexed(new.target.name()));
     // One statement cannot write a row twice. The last description of a snapshot counts.
-    let distinct: BTreeMap<_, _> = references.iter().map(|new| ((new.run, new.target.name()), new)).collect();
+    let distinct: BTreeMap<_, _> = references.map(|new| ((new.run, new.target.name()), new)).collect();
     let rows = distinct.into_values().map(|NewReference { run, tenant, submitted_at_ms, target }| {
         let snapshot = if let Target::Snapshot(_, kept) = target { Some(to_json(kept)) } else { None };
         let tenant = snapshot.is_some().then(|| tenant.clone());
@@ -44,6 +48,12 @@ async fn add(references: &[NewReference], to: &mut Connection) -> Result<(), Sto
     let tail = "ON CONFLICT (run, cache_key, target) DO UPDATE SET snapshot = excluded.snapshot \
                 WHERE run_references.snapshot <> excluded.snapshot";
     insert(to, head, tail, rows.collect()).await
+}
+
+/// Whether Postgres accepts a name in an index. A worker may report any text as a snapshot's name, and a refusal would
+/// fail the writer's transaction. No Docker Engine can have a snapshot with such a name, so none is left behind.
+fn can_be_indexed(name: &str) -> bool {
+    name.len() <= NAME_BYTES_MAX && !name.contains('\0')
 }
 
 async fn record(runs: &[(UnrecordedRun, u64)], to: &mut Connection) -> Result<(), StoreError> {
@@ -205,7 +215,7 @@ impl SqlStore {
         snapshots: &[SnapshotId],
         tenant: Option<&str>,
     ) -> Result<BTreeMap<SnapshotId, (Millis, KeptSnapshot)>, StoreError> {
-        let names = list(snapshots.iter().map(ToString::to_string));
+        let names = list(snapshots.iter().map(ToString::to_string).filter(|name| can_be_indexed(name)));
         let query = match tenant {
             Some(tenant) => sqlx::query_as(newest_keepers!("tenant = $2")).bind(names).bind(tenant),
             None => sqlx::query_as(newest_keepers!("TRUE")).bind(names),

@@ -16,7 +16,7 @@ use crate::store::{StoreError, count, from_json, from_text, sql};
 /// How far each index is read to find the one with the fewest runs.
 const PROBED: u32 = 500;
 
-/// How many runs a search checks at a time, which takes about ten milliseconds.
+/// How many runs a search checks at a time. Every search for a rare text pays for one such window.
 const WINDOW: usize = 1000;
 
 /// A search walks on while a window has this many matches. A rarer text is looked up in the index of texts.

@@ -33,7 +33,14 @@ impl SqlStore {
     }
 
     pub(super) async fn workers_for_writer(&self, workers: &BTreeSet<WorkerId>) -> Result<Vec<JournalRow>, StoreError> {
-        entries_of(&mut *self.writer.acquire().await?, &WorkerEntries::current(workers.clone())).await
+        let query = sqlx::query_scalar(concat!("SELECT worker FROM known_workers WHERE lower(worker)", in_list!("$1")));
+        let query = query.bind(list(workers.iter().map(|worker| worker.as_str().to_ascii_lowercase())));
+        let known: Vec<String> = query.fetch_all(&self.writer).await?;
+        if known.is_empty() {
+            return Ok(Vec::new());
+        }
+        let known = known.iter().map(|worker| from_text("a worker's id", worker)).collect::<Result<_, _>>()?;
+        entries_of(&mut *self.writer.acquire().await?, &WorkerEntries::current(known)).await
     }
 
     /// The live workers, and those that were lost last.

@@ -1,4 +1,4 @@
-//! Writes a [`Batch`] in one transaction, with a number of statements that does not depend on the batch's size.
+//! Writes a [`Batch`] in one transaction, with statements that each write many rows.
 
 use std::collections::BTreeMap;
 
@@ -37,7 +37,8 @@ async fn transaction(batch: &Batch, epoch: Epoch, connection: &mut Connection) -
     write(batch, epoch, &mut transaction).await?;
     // Renew the epoch again after a large batch, such as a run of ten thousand steps. Otherwise a standby that waited
     // for the lock could find the epoch expired.
-    if batch.entries.len() + batch.steps.len() + batch.log_rows.len() > LARGE_BATCH_ROWS {
+    let sealed: usize = batch.chunks.iter().map(|chunk| chunk.rows.len()).sum();
+    if batch.entries.len() + batch.steps.len() + batch.log_rows.len() + sealed > LARGE_BATCH_ROWS {
         super::epoch::renew(&mut transaction, epoch).await?;
     }
     transaction.commit().await?;
