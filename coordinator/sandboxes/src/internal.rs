@@ -78,12 +78,14 @@ impl Sandboxes {
         unwanted(files, until_ms)
     }
 
-    /// Whether a live worker is known to have a snapshot. A sandbox would otherwise wait for one to come back.
+    /// Whether a live worker has a snapshot, or a new leader cannot rule that out yet. A sandbox would otherwise wait
+    /// for a worker to come back.
     pub async fn can_reach(&self, files: &KeptFiles) -> Result<bool, SandboxError> {
         if self.read_hosts(|all| all.iter().any(|worker| worker.alive && worker.engine == files.engine)) {
             return Ok(true);
         }
         let names = vec![files.snapshot.clone()];
-        Ok(!self.service.command(|reply| Request::SnapshotsNamed { names, reply }).await?.is_empty())
+        let views = self.service.command(|reply| Request::SnapshotsNamed { names, reply }).await?;
+        Ok(views.is_none_or(|views| views.iter().any(|view| !view.workers.is_empty())))
     }
 }

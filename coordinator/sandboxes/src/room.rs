@@ -97,7 +97,7 @@ impl Sandboxes {
     /// leave `bytes` free. Prefers the sandbox with the fewest failed evictions, and then the one that has been paused
     /// longest.
     fn gives_way(&self, waits: &Waits, bytes: u64) -> Option<Arc<Sandbox>> {
-        // Of all the requests that wait while memory is being freed, none needs to search the hosts.
+        // Skip the search while another request is freeing memory.
         if self.table.census.paused() == 0 || self.making_room.try_lock().is_err() {
             return None;
         }

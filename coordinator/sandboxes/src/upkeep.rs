@@ -175,8 +175,8 @@ impl Sandboxes {
         self.finish_builds().await
     }
 
-    /// Deletes unwanted snapshots. A snapshot stays on the list while a sandbox is waiting to start from it, or while
-    /// its Docker Engine has no live worker.
+    /// Deletes unwanted snapshots. A snapshot stays on the list while a sandbox is waiting to start from it, while its
+    /// Docker Engine has no live worker, and until a new leader knows where its copies are.
     async fn remove_snapshots(&self) -> Result<(), SandboxError> {
         let id = |it: &Unwanted| UnwantedSnapshots::id(&it.snapshot);
         let mut due = read_pages::<UnwantedSnapshots>(&*self.service.store, "", id).await?;
@@ -188,7 +188,9 @@ impl Sandboxes {
             return Ok(());
         }
         let names = due.iter().map(|it| it.snapshot.clone()).collect();
-        let listed = self.service.command(|reply| Request::SnapshotsNamed { names, reply }).await?;
+        let Some(listed) = self.service.command(|reply| Request::SnapshotsNamed { names, reply }).await? else {
+            return Ok(());
+        };
         let needed: BTreeSet<_> = listed.into_iter().filter(|view| view.needed).map(|view| view.snapshot).collect();
         due.retain(|it| !needed.contains(&it.snapshot));
         let snapshots = due.iter().map(|it| (it.snapshot.clone(), it.engine.clone())).collect();

@@ -4,7 +4,7 @@
 //! the store.
 
 use longshore_pipeline::SnapshotRule;
-use longshore_protocol::{EngineId, RunId};
+use longshore_protocol::{EngineId, RunId, SnapshotId};
 
 use super::{Core, Decision};
 use crate::journal::{CacheChange, CacheKey, CacheRecord, Millis, Verdict};
@@ -52,6 +52,11 @@ impl Core {
         let as_old = ahead.map(|record| CacheRecord { made_at_ms: 0, ..record.clone() });
         let record = as_old.as_ref().or(record);
         for (id, index) in self.equal.looked_up(key) {
+            if let Some(snapshot) = record.and_then(|record| self.awaited_snapshot(id, index, record)) {
+                self.equal.stop_waiting(id, index);
+                self.fleet.awaited_copies.entry(snapshot.clone()).or_default().insert((id, index));
+                continue;
+            }
             self.changed.insert((id, index));
             let Some(record) = record.filter(|record| self.is_hit(id, index, record, now)) else { continue };
             if record.shared.result.outcome.is_passed() && !self.accepts_sources(id, index, record, out) {
@@ -67,6 +72,22 @@ impl Core {
                     .get_or_insert_with(|| pushed.clone());
             }
         }
+    }
+
+    /// P7: a record's snapshot, if the record is a hit only while that snapshot exists, and a new leader cannot tell
+    /// yet. The step is looked up again when the leader can.
+    fn awaited_snapshot<'a>(&self, id: RunId, index: usize, record: &'a CacheRecord) -> Option<&'a SnapshotId> {
+        let snapshot = record.shared.result.snapshot.as_ref().filter(|_| self.awaits_lists())?;
+        let run = &self.state.runs[&id];
+        let planned = run.planned(index);
+        let has_other_sources =
+            run.required_sources(index).is_some_and(|own| Some(own) != record.shared.sources.as_ref());
+        let is_needed = (planned.snapshot == SnapshotRule::Always && !is_of_row(index))
+            || (planned.runs_once() && run.steps[index].children > 0)
+            || (has_other_sources && record.pushed.is_none())
+            || self.restart_outdates(run, index, record);
+        let is_known = self.fleet.with_copy(snapshot).any(|worker| self.slots.of_worker(worker).is_some());
+        (is_needed && !is_known).then_some(snapshot)
     }
 
     fn is_hit(&self, id: RunId, index: usize, record: &CacheRecord, now: Millis) -> bool {

@@ -62,11 +62,17 @@ impl Core {
             News::Nothing => self.fleet.change_snapshots(worker, &[], &[]),
         };
         for snapshot in new {
-            if self.fleet.transfers.get(&snapshot).is_some() {
-                // Steps may be stranded because no live worker was known to have this snapshot.
-                self.changed.append(&mut self.stranded);
-            }
+            self.wake_users_of(&snapshot);
             self.remove_stale_copy(worker, &snapshot, out);
+        }
+    }
+
+    /// Looks again at the steps that may wait because no live worker was known to have a snapshot.
+    fn wake_users_of(&mut self, snapshot: &SnapshotId) {
+        self.changed.extend(self.fleet.awaited_copies.remove(snapshot).unwrap_or_default());
+        let Some(copies) = self.fleet.transfers.get(snapshot).filter(|_| !self.stranded.is_empty()) else { return };
+        for &(run, _) in &copies.users {
+            self.changed.extend(self.stranded.extract_if((run, 0)..=(run, usize::MAX), |_| true));
         }
     }
 
@@ -101,6 +107,7 @@ impl Core {
     pub(super) fn stop_awaiting_lists(&mut self, worker: &WorkerId) {
         if self.fleet.awaited_lists.remove(worker) && self.fleet.awaited_lists.is_empty() {
             self.changed.append(&mut self.stranded);
+            self.changed.extend(std::mem::take(&mut self.fleet.awaited_copies).into_values().flatten());
         }
     }
 
@@ -109,13 +116,19 @@ impl Core {
         !self.fleet.awaited_lists.is_empty()
     }
 
-    /// Those of these snapshots that live workers have listed.
-    pub fn snapshots_named(&self, names: &[SnapshotId]) -> Vec<SnapshotView> {
+    /// Whether a snapshot may have copies of which this leader knows nothing yet. Its journal has the copies of an
+    /// ephemeral snapshot, but not those that other runs have left of a cached one.
+    pub(super) fn awaits_copies_of(&self, snapshot: &SnapshotId) -> bool {
+        self.awaits_lists() && snapshot.is_cached()
+    }
+
+    /// Describes these snapshots. `None` while a new leader lacks the lists of some live workers.
+    pub fn snapshots_named(&self, names: &[SnapshotId]) -> Option<Vec<SnapshotView>> {
         let view = |snapshot: &SnapshotId| {
             let live = self.fleet.listed_by(snapshot).iter().filter(|worker| self.slots.of_worker(worker).is_some());
             let needed = self.needs_snapshot(snapshot);
             SnapshotView { snapshot: snapshot.clone(), workers: live.cloned().collect(), needed }
         };
-        names.iter().map(view).filter(|view| !view.workers.is_empty()).collect()
+        (!self.awaits_lists()).then(|| names.iter().map(view).collect())
     }
 }

@@ -197,15 +197,17 @@ impl Core {
         // P27, P30: if possible, rebuild the files on another worker instead of waiting. A worker with a full disk, or
         // a drained one, can be unavailable for a long time.
         let may_rebuild = || !run.planned(parent).runs_once() && !files.failed && self.slots.of_pool(pool).slots > 0;
+        let awaits_copies = start.as_ref().is_some_and(|start| self.awaits_copies_of(&start.id));
         match placed {
             Some(Placement::Beside(Beside { workers, .. }))
-                if workers.iter().all(|worker| self.fleet.unavailable(worker).is_some()) && may_rebuild() =>
+                if workers.iter().all(|worker| self.fleet.unavailable(worker).is_some())
+                    && !awaits_copies
+                    && may_rebuild() =>
             {
                 Placement::FilesLost(self.fleet.unavailable(&workers[0]))
             }
             Some(placed) => placed,
-            // The journal does not know the copies of a cached snapshot that other runs have left behind.
-            None if self.awaits_lists() && start.as_ref().is_some_and(|it| it.id.is_cached()) => Placement::Stranded,
+            None if awaits_copies => Placement::Stranded,
             None => self.out_of_reach(run, parent, pool, start.as_ref()),
         }
     }

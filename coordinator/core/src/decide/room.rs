@@ -123,7 +123,7 @@ impl Core {
         let first = self.ready.first(lane, &self.shares)?;
         let step = self.sized(first.run, first.step)?;
         let may_queue = |worker: &WorkerId| self.may_queue(worker, Some(&step));
-        // Only a pool-wide lane has more hosts than a sample.
+        // A pool-wide lane can have many more hosts than the sample below, and any of them may have room.
         let has_host_with_room = || {
             let mut roomy = self.slots.with_room(lane.pool(), step.wants.size);
             matches!(lane, Lane::Able(..)) && roomy.any(|worker| self.can_run(worker, step.needs) && may_queue(worker))

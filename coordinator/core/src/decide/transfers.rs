@@ -124,7 +124,7 @@ impl Core {
         }
     }
 
-    /// Records that an attempt did not find its snapshot on its host. Returns whether there is another copy.
+    /// Records that an attempt did not find its snapshot on its host. Returns whether there may be another copy.
     pub(super) fn copy_not_found(&mut self, key: AttemptKey) -> bool {
         let (Some(start), Some(owner)) =
             (self.state.runs[&key.run].start_snapshot(key.step), &self.state.attempt(key).owner)
@@ -136,6 +136,6 @@ impl Core {
             copies.fail(owner, format!("worker {owner} did not find them"), self.fleet.tick);
         }
         let is_pushed = copies.pushed.is_some() && copies.given_up(self.fleet.tick).is_none();
-        is_pushed || !self.engines_with(&start).is_empty()
+        is_pushed || !self.engines_with(&start).is_empty() || self.awaits_copies_of(&start.id)
     }
 }

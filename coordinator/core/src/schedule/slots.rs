@@ -334,8 +334,8 @@ impl Slots {
         self.members.get(pool).map_or(&[], Vec::as_slice)
     }
 
-    /// The workers of a pool that have a spare slot and room for `size`, ignoring reservations. Those with the most
-    /// room come first. A worker can appear up to three times.
+    /// The workers of a pool that have a spare slot and room for `size`, ignoring reservations. The list takes turns
+    /// among the workers with the most free memory, CPUs and GPUs, so a worker can appear up to three times.
     pub(crate) fn with_room<'a>(&'a self, pool: &PoolName, size: Size) -> impl Iterator<Item = &'a WorkerId> + use<'a> {
         let candidates = self.by_room.get(pool).into_iter().flat_map(move |all| all.candidates(size));
         candidates.filter(move |worker| self.workers[*worker].room().is_some_and(|room| covers(room, size)))

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use longshore_core::journal::Input;
 use longshore_core::{CoreConfig, Decision};
+use longshore_pipeline::PlannedStep;
 use longshore_protocol::control::Control;
 use longshore_protocol::features::KeptFiles;
 use longshore_protocol::heartbeat::{Heartbeat, SNAPSHOTS_MAX};
@@ -12,7 +13,7 @@ use longshore_protocol::outcome::InfraCause;
 use longshore_protocol::pull::{ImageKey, PullPolicy};
 use longshore_protocol::{RunId, SnapshotId};
 
-use crate::harness::{ReadDecision, TestCore, claim, orders, own_queue, snapshot, to};
+use crate::harness::{ReadDecision, TestCore, cached, child, claim, orders, own_queue, snapshot, step, to};
 use crate::locality::{create, fleet};
 use crate::sandboxes::sandbox;
 
@@ -202,5 +203,50 @@ fn p7_a_new_leader_gives_up_no_files_before_it_has_all_lists() {
         let expected =
             if has_copy { (vec![own_queue("b")], None) } else { (Vec::new(), Some(InfraCause::SnapshotLost)) };
         assert_eq!((listed.queues(), cause), expected);
+    }
+}
+
+/// A new leader. The run of `steps` has left a cached snapshot on host `a`, which has lost it. Host `b` has not sent its
+/// lists yet.
+fn after_a_fail_over(steps: &[PlannedStep], has_copy: bool) -> (TestCore, InventoryReporter) {
+    let mut core = TestCore::with_two_hosts(1);
+    let (run, first) = core.submit_resolved(steps.to_vec());
+    let second = core.pass_first("a", &first);
+    core.pass_first("a", &second);
+    let copies = if has_copy { vec![core.snapshot_of(run, "s")] } else { Vec::new() };
+    let mut reporter = acknowledged(&mut core, "b", &copies);
+    core.now += 10_000;
+    core.restart();
+    core.heartbeat("a", Vec::new());
+    assert_eq!(beat(&mut core, "b", &mut reporter).commands(), [to("b", Control::List)]);
+    (core, reporter)
+}
+
+#[test]
+fn p7_a_cached_exclusive_step_does_not_run_again_because_a_new_leader_lacks_a_list() {
+    let mut steps = vec![cached(step("s")), child("t", "s")];
+    steps[0].spec.exclusive = true;
+    for has_copy in [true, false] {
+        let (mut core, mut reporter) = after_a_fail_over(&steps, has_copy);
+        let (run, resolved) = core.submit_resolved(steps.clone());
+        assert_eq!(
+            (resolved.dispatched(), core.outcome(run, "s"), core.snapshots_named(&[])),
+            (Vec::new(), None, None)
+        );
+        let next = if has_copy { "t" } else { "s" };
+        assert_eq!(beat(&mut core, "b", &mut reporter).dispatched(), [claim(run, next, 1)]);
+    }
+}
+
+#[test]
+fn p7_a_new_leader_rebuilds_no_cached_snapshot_before_it_has_all_lists() {
+    let steps = vec![cached(step("s")), child("t", "s")];
+    for has_copy in [true, false] {
+        let (mut core, mut reporter) = after_a_fail_over(&steps, has_copy);
+        let (run, _) = core.submit_resolved(steps.clone());
+        assert!(!core.files_not_found("a", &claim(run, "t", 1)).has("files_lost"));
+        assert_eq!(core.ticks(2).dispatched(), []);
+        let listed = beat(&mut core, "b", &mut reporter);
+        assert_eq!((listed.has("files_lost"), listed.queues() == [own_queue("b")]), (!has_copy, has_copy));
     }
 }
