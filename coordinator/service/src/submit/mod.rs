@@ -15,6 +15,7 @@ use longshore_pipeline::{Pipeline, RowData, RowSource, SourceDir, breaches, vali
 use longshore_protocol::features::Build;
 use longshore_protocol::policy::Policy;
 use longshore_protocol::{BlobHash, RunId};
+use longshore_storage::store::cleanup::FORMER_LAYERS;
 use longshore_storage::store::runs::Submitted;
 use longshore_wire::audit::Action;
 use longshore_wire::repositories::labels::REPOSITORY;
@@ -54,6 +55,9 @@ impl Ticket {
         run: Option<RunId>,
         key: Option<&[u8]>,
     ) -> Result<Self, ServiceError> {
+        if run == Some(FORMER_LAYERS) {
+            return Err(ServiceError::BadRequest("a run's id must not be the nil UUID".to_owned()));
+        }
         let key = key.map(|key| key_id(&tenant, key)).transpose()?;
         Ok(Self { by: caller, tenant, run: run.unwrap_or_default(), key })
     }
