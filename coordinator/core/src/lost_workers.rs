@@ -24,6 +24,11 @@ impl Core {
         self.state.workers.contains_key(worker)
     }
 
+    /// Like [`knows_worker`](Self::knows_worker), for an id that is in lower case because it is from a snapshot's name.
+    pub fn knows_maker(&self, maker: &WorkerId) -> bool {
+        self.knows_worker(maker) || self.fleet.by_lower_case.contains_key(maker.as_str())
+    }
+
     /// Removes the workers from memory that have been lost the longest. Call this only when all entries are saved.
     pub fn forget_lost_workers(&mut self) {
         let mut lost: Vec<&WorkerId> =
@@ -42,6 +47,7 @@ impl Core {
             // A join discards everything that the worker has reported.
             self.fleet.joined(worker);
             self.fleet.workers.remove(worker);
+            self.fleet.by_lower_case.remove(&worker.as_str().to_ascii_lowercase());
         }
     }
 
@@ -56,7 +62,7 @@ impl Core {
         }
         for (id, worker) in past.workers {
             if !self.knows_worker(&id) {
-                self.fleet.heard_now(&id);
+                self.fleet.joined(&id);
                 self.state.workers.insert(id, worker);
             }
         }

@@ -12,12 +12,13 @@ use longshore_protocol::{BlobHash, RunId, SnapshotId};
 use longshore_storage::blobs::{BlobError, BlobKind, Blobs, StoredBlob};
 use longshore_storage::store::Store as _;
 use longshore_storage::store::batch::Batch;
+use longshore_storage::store::cleanup::FORMER_LAYERS;
 use longshore_storage::store::recover::JournalRow;
 use longshore_storage::store::sqlite::SqliteStore;
 use longshore_wire::retention::Garbage;
 use serde_json::json;
 
-use crate::support::{Fleet, ScriptedWorker};
+use crate::support::{Fleet, ONE_STEP, ScriptedWorker, pipeline};
 
 fn hash(text: &str) -> BlobHash {
     BlobHash::of(text.as_bytes())
@@ -217,5 +218,13 @@ async fn a_forgotten_worker_that_returns_is_recognized() {
     assert_eq!(added, ["heard of worker w0", "joined of worker new", "heard of worker new"]);
     let listed = fleet.get("/v1/workers").await.1.to_string();
     assert!(listed.contains(r#""w2""#) && !listed.contains(r#""w1""#));
+    fleet.stop().await;
+}
+
+#[tokio::test]
+async fn the_id_under_which_former_layers_are_kept_is_refused() {
+    let mut fleet = Fleet::start().await;
+    let (status, _) = fleet.submit(FORMER_LAYERS, &pipeline(ONE_STEP)).await;
+    assert_eq!(status, 400);
     fleet.stop().await;
 }

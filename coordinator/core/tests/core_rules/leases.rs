@@ -52,7 +52,8 @@ fn workers_that_were_lost_long_ago_are_forgotten_unless_an_open_run_names_them()
         for name in names {
             let worker: longshore_protocol::WorkerId = format!("w{name}").parse().unwrap();
             let joined = Entry::Joined { worker: worker.clone(), incarnation: *incarnation, hello: hello.clone() };
-            [joined, Entry::LeaseEnded { worker }].iter().for_each(|entry| core.replay(entry, first.now).unwrap());
+            core.replay(&joined, first.now).unwrap();
+            core.replay(&Entry::LeaseEnded { worker }, first.now).unwrap();
         }
         core.forget_lost_workers();
         core.workers().len()

@@ -26,7 +26,7 @@ use super::inventory::Inventory;
 use super::own_runs::{CleanupError, OwnRuns};
 use super::plan::Retention;
 use super::record::record;
-use super::release::Pass;
+use super::release::{Pass, remove_log_files};
 use super::scan::{Found, Scan};
 use super::{queues, sweep};
 use crate::leadership::while_leading;
@@ -37,6 +37,9 @@ const INTERVAL_MIN_MS: u64 = 1000;
 
 /// How often the runs that have ended are recorded. Until then, each search has to read them.
 const RECORD_INTERVAL: Duration = Duration::from_secs(10);
+
+/// How many runs are recorded before expired runs get their turn to be deleted.
+const RECORDED_AT_ONCE: u64 = 1000;
 
 /// How many snapshots are looked up in the index at a time.
 const SNAPSHOTS_MAX: usize = 1000;
@@ -110,9 +113,18 @@ impl Collector {
         }
         loop {
             tokio::time::sleep(RECORD_INTERVAL).await;
-            let _no_cleanup = self.known.lock().await;
-            if let Err(error) = record(&self.own).await {
+            if let Err(error) = self.record_all().await {
                 tracing::warn!(%error, "cannot record what the finished runs refer to");
+            }
+        }
+    }
+
+    /// Lets a waiting cleanup go first after each portion. After an upgrade, all kept runs are unrecorded.
+    async fn record_all(&self) -> Result<(), CleanupError> {
+        loop {
+            let _no_cleanup = self.known.lock().await;
+            if !record(&self.own, RECORDED_AT_ONCE).await? {
+                return Ok(());
             }
         }
     }
@@ -149,29 +161,20 @@ impl Collector {
         }
         let now = wall_ms();
         let own = &self.own;
-        record(own).await?;
-        let expiry = expiry(own, &self.retention, now).await?;
         let mut pass = Pass {
             own,
             dry_run,
             uploaded_before: self.retention.uploaded_before(now),
-            as_if_deleted: if dry_run { expiry.clone() } else { Expiry::default() },
+            as_if_deleted: Expiry::default(),
             last_end: 0,
             in_use: InUse::default(),
             garbage: Garbage::default(),
         };
-        let mut expired = ExpiredRuns::new(own, &expiry);
-        if dry_run {
-            while let Some(runs) = expired.next().await? {
-                let ids: Vec<RunId> = runs.iter().map(|run| run.summary.run).collect();
-                pass.count_runs(runs);
-                pass.remove_unneeded(&ids).await?;
-            }
-        } else {
-            while let Some(runs) = expired.delete_next().await? {
-                self.has_deleted.fetch_or(!runs.is_empty(), Ordering::Relaxed);
-                pass.count_runs(runs);
-            }
+        // After an error, still free the space of the runs that are gone, because a full disk may be the cause.
+        let deleted =
+            if dry_run { self.count_expired(&mut pass, now).await } else { self.delete_expired(&mut pass, now).await };
+        if matches!(deleted, Err(CleanupError::NotLeading)) {
+            return Err(CleanupError::NotLeading);
         }
         pass.release_deleted().await?;
         let next_folder = pass.sweep(known.next_folder).await?;
@@ -179,10 +182,47 @@ impl Collector {
             known.next_folder = next_folder;
             own.shared.blobs.remove_abandoned_uploads().await?;
         }
+        deleted?;
         let workers = queues::delete_lost(own, now.saturating_sub(self.retention.queues_ms), dry_run).await?;
         // The report lists the newest runs first.
         pass.garbage.runs.sort_by_key(|run| Reverse(Cursor::at(run)));
         Ok(Garbage { workers, pinned: own.shared.store.pinned_runs().await?, ..pass.garbage })
+    }
+
+    async fn count_expired(&self, pass: &mut Pass<'_>, now: Millis) -> Result<(), CleanupError> {
+        record(&self.own, u64::MAX).await?;
+        let expiry = expiry(&self.own, &self.retention, now).await?;
+        pass.as_if_deleted = expiry.clone();
+        let mut expired = ExpiredRuns::new(&self.own, &expiry);
+        while let Some(runs) = expired.next().await? {
+            let ids: Vec<RunId> = runs.iter().map(|run| run.summary.run).collect();
+            pass.count_runs(runs);
+            pass.remove_unneeded(&ids).await?;
+        }
+        Ok(())
+    }
+
+    /// Records and deletes runs in turns, because recording needs space and a disk may be nearly full. The portions double,
+    /// so that there are few turns. A run that expires among some of the runs would also expire among all of them.
+    async fn delete_expired(&self, pass: &mut Pass<'_>, now: Millis) -> Result<(), CleanupError> {
+        let own = &self.own;
+        let mut portion = RECORDED_AT_ONCE;
+        loop {
+            let has_more = record(own, portion).await?;
+            let expiry = expiry(own, &self.retention, now).await?;
+            let mut expired = ExpiredRuns::new(own, &expiry);
+            while let Some(runs) = expired.delete_next().await? {
+                self.has_deleted.fetch_or(!runs.is_empty(), Ordering::Relaxed);
+                if own.shared.blobs.is_disk_low().await {
+                    remove_log_files(own, runs.iter().map(|run| run.summary.run).collect()).await;
+                }
+                pass.count_runs(runs);
+            }
+            if !has_more {
+                return Ok(());
+            }
+            portion *= 2;
+        }
     }
 
     /// Pins or unpins a run. Returns `false` if the run was deleted meanwhile.

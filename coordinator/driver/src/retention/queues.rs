@@ -9,7 +9,7 @@ use longshore_storage::store::cleanup::CleanupChange;
 use super::own_runs::{CleanupError, OwnRuns};
 use crate::Shared;
 
-/// The most workers whose queues one cleanup deletes, which takes the broker some seconds.
+/// The most workers whose queues one cleanup deletes, one queue after another. The next cleanup goes on.
 const WORKERS_MAX: u32 = 1000;
 
 /// The timeout for a deletion, which waits for a connection to the broker. After a timeout, the next cleanup tries

@@ -11,7 +11,7 @@ use longshore_wire::repositories::tenant_of_repository;
 use super::own_runs::{CleanupError, OwnRuns};
 use super::scan::{Found, Scan};
 
-/// How many runs and how many references one transaction records. Either takes some tens of milliseconds.
+/// How many runs and how many references one transaction records. Every result waits for that transaction.
 const RUNS_MAX: usize = 250;
 const REFERENCES_MAX: usize = 1000;
 
@@ -21,12 +21,15 @@ const MEASURED_MAX: u32 = 1000;
 /// The limit of a cleanup's concurrent requests to the blob store.
 pub(super) const REQUESTS_MAX: usize = 16;
 
-/// Records all runs that are done. A run whose journal cannot be read stays unrecorded, and so is never deleted.
-pub(super) async fn record(own: &OwnRuns) -> Result<(), CleanupError> {
+/// Records at most `limit` runs that are done, and returns whether there may be more. A run whose journal cannot be read
+/// stays unrecorded, and so is never deleted.
+pub(super) async fn record(own: &OwnRuns, mut limit: u64) -> Result<bool, CleanupError> {
     let mut scan = Scan::of_done(&*own.shared.store);
     let mut references = Vec::new();
     let mut runs = Vec::new();
-    while let Some(found) = scan.next().await? {
+    while limit > 0
+        && let Some(found) = scan.next().await?
+    {
         match found {
             Found::Named(summary, named) => {
                 let tenant = tenant_of_repository(&summary.tenant).unwrap_or(&summary.tenant);
@@ -40,14 +43,18 @@ pub(super) async fn record(own: &OwnRuns) -> Result<(), CleanupError> {
                     }
                 }
             }
-            Found::End(run) => runs.push(run),
+            Found::End(run) => {
+                runs.push(run);
+                limit -= 1;
+            }
             Found::Unreadable(run, error) => tracing::debug!(%run, %error, "cannot record a run"),
         }
         if runs.len() == RUNS_MAX {
             save(own, &mut references, &mut runs).await?;
         }
     }
-    save(own, &mut references, &mut runs).await
+    save(own, &mut references, &mut runs).await?;
+    Ok(limit == 0)
 }
 
 /// Saves and empties both lists. INVARIANT: a run is marked as recorded with its last references or later.

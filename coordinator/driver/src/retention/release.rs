@@ -6,9 +6,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use longshore_core::journal::Millis;
 use longshore_protocol::{BlobHash, RunId, SnapshotId};
 use longshore_storage::blobs::FoundBlob;
-use longshore_storage::store::cleanup::{
-    Age, CleanupChange, ExpiredRun, Expiry, FORMER_LAYERS, RELEASED_AT_ONCE, Reference, Target,
-};
+use longshore_storage::store::cleanup::{Age, CleanupChange, ExpiredRun, Expiry, RELEASED_AT_ONCE, Reference, Target};
 use longshore_wire::retention::{Garbage, KeptSnapshot};
 
 use super::in_use::InUse;
@@ -147,8 +145,7 @@ impl Pass<'_> {
     }
 }
 
-async fn remove_log_files(own: &OwnRuns, mut runs: Vec<RunId>) {
-    runs.retain(|run| *run != FORMER_LAYERS);
+pub(super) async fn remove_log_files(own: &OwnRuns, runs: Vec<RunId>) {
     let remove = |run: RunId| async move {
         if let Err(error) = own.shared.chunks.remove(run).await {
             tracing::warn!(%run, %error, "cannot remove the log files of a deleted run");

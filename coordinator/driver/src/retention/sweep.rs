@@ -39,14 +39,23 @@ impl Pass<'_> {
         let mut old = Vec::new();
         let mut next = first;
         for (listed, folder) in folders.into_iter().enumerate() {
-            if listed >= FOLDERS_MIN && seen >= BLOBS_MIN {
+            // A coordinator with a full disk stays paused until it has found something to delete.
+            if listed >= FOLDERS_MIN && seen >= BLOBS_MIN && !blobs.is_disk_low().await {
                 next = folder;
                 break;
             }
             let found = blobs.in_folder(folder).await?;
             seen += found.len();
             old.extend(found.into_iter().filter(|blob| blob.uploaded_at_ms <= self.uploaded_before));
+            if old.len() >= PAGE {
+                self.remove_unused(&std::mem::take(&mut old)).await?;
+            }
         }
+        self.remove_unused(&old).await?;
+        Ok(next)
+    }
+
+    async fn remove_unused(&mut self, old: &[FoundBlob]) -> Result<(), CleanupError> {
         for page in old.chunks(PAGE) {
             let unused = self.unused_among(page).await?;
             for found in page {
@@ -55,7 +64,7 @@ impl Pass<'_> {
                 }
             }
         }
-        Ok(next)
+        Ok(())
     }
 
     async fn unused_among(&mut self, found: &[FoundBlob]) -> Result<BTreeSet<BlobHash>, CleanupError> {

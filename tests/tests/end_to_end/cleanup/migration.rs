@@ -20,7 +20,8 @@ const ROWS: &str = r#"
         (@4, NULL, NULL, 8, '{"type":"back","worker":"back@"}'),
         (@5, NULL, 'lost@', 9, '{"type":"heard","worker":"lost@"}');"#;
 const LABEL: &str = "INSERT INTO labels (run, label) VALUES ('r@', 'a=b');";
-const DAMAGED: &str = "INSERT INTO cache (key, run, pushed, record) VALUES ('damaged', 'r1', TRUE, '{');";
+const DAMAGED: &str = "INSERT INTO cache (key, run, pushed, record) VALUES ('damaged', 'r1', TRUE, '{'); \
+    INSERT INTO journal (seq, at_ms, entry) VALUES (1, 1, '{');";
 
 const INDEX: &str = "
     SELECT run || ' ' || cache_key || ' ' || target FROM run_references
@@ -38,7 +39,9 @@ async fn the_index_has_what_an_older_leader_has_stored_before_and_after_the_migr
     // Only on Postgres can an older leader go on writing, and so write a label without its time.
     on_sqlite.push("r2 label 2".to_owned());
 
+    // A restore by 0.4.0 leaves the newer tables behind.
     let database = Database::create().await;
+    database.load("CREATE TABLE recorded_runs (run TEXT); CREATE TABLE known_workers (worker TEXT)".to_owned()).await;
     database.load(script("postgres", &format!("{ROWS}{LABEL}"))).await;
     let on_postgres = sqlx::query_scalar(INDEX).fetch_all(&mut database.connect().await).await.unwrap();
     for mut found in [on_sqlite, on_postgres] {

@@ -31,7 +31,8 @@ use tokio::sync::mpsc;
 
 use super::history::{DAY_MS, History, NAMES, blob};
 
-const ROUNDS: usize = 12;
+/// `SCALE` multiplies the rounds.
+const ROUNDS: usize = 4;
 
 #[tokio::test]
 async fn p27_on_sqlite_a_cleanup_deletes_what_a_scan_of_everything_would() {
@@ -95,7 +96,9 @@ fn upload(dir: &Path, rng: &mut Rng) {
         let hash = blob(number);
         let file = dir.join(&hash.as_str()[..2]).join(hash.as_str());
         fs::create_dir_all(file.parent().unwrap()).unwrap();
-        fs::write(&file, vec![0; number * 20]).unwrap();
+        if !file.exists() {
+            fs::write(&file, vec![0; number * 20]).unwrap();
+        }
         let age = Duration::from_millis(if rng.below(6) == 0 { 0 } else { 2 * DAY_MS });
         File::open(file).unwrap().set_modified(SystemTime::now() - age).unwrap();
     }
