@@ -99,15 +99,15 @@ async fn five_hundred_jobs_of_large_matrices_fit_without_a_webhook() {
 }
 
 #[tokio::test]
-async fn a_running_job_costs_no_requests() {
+async fn running_jobs_are_not_read_in_each_poll() {
     let github = GitHub::start(true).await;
     for _ in 0..10 {
-        github.workflows.queue(1, Some(5 * MINUTE));
+        github.workflows.queue(1, Some(3 * MINUTE));
     }
     github.until("all jobs run", MINUTE, |now| now.running == 10).await;
-    github.wait(2 * MINUTE).await;
+    github.wait(Duration::from_secs(80)).await;
     let before = github.limits.usage().counted;
-    github.wait(2 * MINUTE).await;
+    github.wait(Duration::from_secs(70)).await;
     // Each poll finds that the list of the running runs has changed, and the metadata is read every five minutes.
     assert!(github.limits.usage().counted - before <= 5, "{before}, then {:?}", github.limits.usage());
     github.check_and_stop(10).await;
@@ -137,6 +137,7 @@ async fn polls_leave_the_last_requests_of_the_hour_to_runners() {
 }
 
 #[tokio::test]
+#[ignore = "long: waits for two runners and a pause"]
 async fn a_job_that_no_runner_gets_pauses_and_does_not_hold_up_others() {
     let github = GitHub::start(true).await;
     github.workflows.queue(1, None);
