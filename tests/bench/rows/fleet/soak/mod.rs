@@ -200,7 +200,11 @@ async fn inject(cluster: &mut Cluster, fault: Fault) -> Result<()> {
     }
     let restarted = began.elapsed();
     work::passes(&cluster.fleet, &pipeline(1, Script::default())).await?;
-    cluster.note(&format!("{fault:?} killed: back after {restarted:.1?}, a run passes after {:.1?}", began.elapsed()));
+    let passed = began.elapsed();
+    let lost = cluster.metrics().await.map_or(f64::NAN, |metrics| metrics.sum("longshore_leases_ended_total"));
+    cluster.note(&format!(
+        "{fault:?} killed: back after {restarted:.1?}, a run passes after {passed:.1?}, this leader has ended {lost} leases"
+    ));
     Ok(())
 }
 
