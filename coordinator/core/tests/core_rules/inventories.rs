@@ -244,9 +244,9 @@ fn p7_a_new_leader_rebuilds_no_cached_snapshot_before_it_has_all_lists() {
     for has_copy in [true, false] {
         let (mut core, mut reporter) = after_a_fail_over(&steps, has_copy);
         let (run, _) = core.submit_resolved(steps.clone());
-        assert!(!core.files_not_found("a", &claim(run, "t", 1)).has("files_lost"));
+        assert!(!core.files_not_found("a", &claim(run, "t", 1)).has("left_lost"));
         assert_eq!(core.ticks(2).dispatched(), []);
         let listed = beat(&mut core, "b", &mut reporter);
-        assert_eq!((listed.has("files_lost"), listed.queues() == [own_queue("b")]), (!has_copy, has_copy));
+        assert_eq!((listed.has("left_lost"), listed.queues() == [own_queue("b")]), (!has_copy, has_copy));
     }
 }

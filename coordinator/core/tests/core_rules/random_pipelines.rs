@@ -169,6 +169,10 @@ impl World {
                 // A row cannot close until the driver has copied the logs for its followers (steps that reuse an
                 // identical step's result).
                 _ if self.copy_a_log() => {}
+                // P7: a new leader may be waiting for the worker's list of snapshots.
+                _ if self.batch.core.snapshots_named(&[]).is_none() => {
+                    self.batch.does(|core| core.heartbeat("a", Vec::new()));
+                }
                 _ => {
                     assert!(
                         self.batch.core.next_wakeup().is_some(),

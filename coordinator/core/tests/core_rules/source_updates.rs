@@ -56,12 +56,16 @@ fn update_of(job: &Job) -> Option<Blob> {
 #[test]
 fn p36_only_other_sources_are_compared_and_a_restart_compares_again() {
     let mut core = filled();
-    let (_, same) = core.submit_resolved(steps("old"));
+    let (run, same) = core.submit_resolved(steps("old"));
     assert_eq!(names(&same), ["test"]);
     assert_eq!(update_of(&same.first_job()), None);
 
     core.submit_resolved(steps("new"));
-    let asked = core.restart();
+    // P7: the new leader first waits for the list that shows the snapshot.
+    assert!(core.restart().comparisons.is_empty());
+    let snapshot = core.snapshot_of(run, "build");
+    core.has_snapshot("a", snapshot);
+    let asked = core.heartbeat("a", Vec::new());
     let job = answer(&mut core, &asked, None).first_job();
     assert_eq!(update_of(&job), Some(blob("survey")));
     assert!(job.needs.has(Capability::SourceUpdates));
