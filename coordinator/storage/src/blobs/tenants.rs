@@ -1,5 +1,6 @@
 //! A tenant may use a blob once it has uploaded the blob's content. An empty file beside the blob, the tenant's *mark*,
-//! records that. So a standby can accept uploads too, and the marks are deleted with the blob.
+//! records that. So a standby can accept uploads too, and a cleanup deletes the marks when it lists a blob that
+//! is gone or unused.
 //!
 //! A worker's upload to the bucket shows no content to the coordinator. So its mark holds the id of the upload, and is
 //! valid only for the object that this upload has created. Otherwise wrong bytes would earn a tenant the right blob,
