@@ -29,7 +29,9 @@ def steps(name, count, pool, **keys):
 
 
 def submit(fleet, token, name, steps):
-    return fleet.api("POST", "/v1/pipelines", token, data=pipeline(name, steps)).raise_for_status().json()["run"]
+    answer = fleet.api("POST", "/v1/pipelines", token, data=pipeline(name, steps))
+    assert answer.ok, answer.text
+    return answer.json()["run"]
 
 
 def queue(fleet, token=None, **query):

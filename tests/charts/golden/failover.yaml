@@ -408,6 +408,8 @@ spec:
           value: json
         - name: LONGSHORE_KEEP
           value: 30d
+        - name: LONGSHORE_KEEP_SANDBOXES
+          value: 1d
         - name: LONGSHORE_KEEP_BYTES
           value: 15GiB
         - name: LONGSHORE_DATABASE
