@@ -4,6 +4,9 @@
 use std::path::Path;
 use std::process::Command;
 
+use longshore_protocol::RunId;
+use longshore_test_kit::services;
+
 use crate::harness::{Daemon, Sandbox, exit_code, finish, stderr, stdout};
 
 /// A sandbox with a copy of this fixture as its state directory.
@@ -234,6 +237,33 @@ fn format_13_has_its_controls_and_its_retried_row() {
     assert!(text(&["replay", run]).contains("format-13-rows  same"));
     assert!(text(&["why", run, "test#3"]).contains("with a control"));
     assert!(text(&["results", run]).contains("50.0% to 75.0%"));
+}
+
+#[test]
+fn format_14_has_its_log_in_the_database_and_a_fleets_recorded_run() {
+    let sandbox = opened("format-14");
+    assert_eq!(printed(&sandbox, &["logs", "last", "count"]), "1\n2\n3\n4\n5\n");
+    assert!(printed(&sandbox, &["replay", "last"]).contains("format-14  same"));
+
+    let on_fleet = |limits: &[&str], commands: &[&[&str]]| {
+        let mut command = sandbox.longshore(&["coordinator", "--listen", "127.0.0.1:0", "--keep-uploads", "0s"]);
+        command.args(limits).arg("--state").arg(sandbox.state().join("fleet"));
+        command.env("LONGSHORE_AMQP", services::env("LONGSHORE_TEST_AMQP"));
+        command.env("LONGSHORE_PREFIX", format!("cli-{}", RunId::new()));
+        let coordinator = Daemon::start(command);
+        let address = coordinator.ready.split_whitespace().last().unwrap();
+        let print = |args: &&[&str]| printed(&sandbox, &[args, &["--coordinator", address][..]].concat());
+        commands.iter().map(print).collect::<String>()
+    };
+    let has_source = || {
+        let files =
+            Command::new("find").arg(sandbox.state().join("fleet/blobs")).args(["-path", "*/blobs/??/*"]).output();
+        !files.unwrap().stdout.is_empty()
+    };
+    assert_eq!(on_fleet(&[], &[&["gc"], &["logs", "last", "count"]]), "nothing to delete\n1\n2\n3\n4\n5\n");
+    assert!(has_source());
+    on_fleet(&["--keep", "0s"], &[&["gc"]]);
+    assert!(!has_source());
 }
 
 #[test]
