@@ -215,7 +215,8 @@ def test_too_large_a_request_is_refused_at_once(longshore, record_property):
     routes = [(method, path) for path in paths for method, about in paths[path].items() if "requestBody" in about]
     # The webhook route does not read the body for an unknown repository. `make test-forge` sends it a large body.
     routes.remove(("post", "/v1/repositories/{id}/deliveries"))
-    names = dict.fromkeys(["run", "session", "id"], "01a2c186-11ad-749c-89a7-928b9641c0ef") | {"hash": "0" * 64}
+    names = dict.fromkeys(["run", "session", "id", "upload"], "01a2c186-11ad-749c-89a7-928b9641c0ef")
+    names["hash"] = "0" * 64
     for method, path in [*routes, ("post", "/submit"), ("post", "/sign-in")]:
         curl = ["curl", "-s", "-X", method.upper(), "-T", "body", "--oauth2-bearer", ADMIN, "-w", "%{http_code}"]
         # A blob may be up to 4 GiB, so this request only declares a larger size.

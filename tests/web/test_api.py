@@ -47,7 +47,7 @@ def test_every_route_refuses_a_missing_foreign_or_too_weak_token(fleet):
     only = {scope: fleet.new_token(scope) for scope in SCOPES}
     foreign = fleet.new_token(",".join(SCOPES), "other")
     values = {"run": run, "step": "a", "hash": "0" * 64, "name": "N", "id": "00", "worker": "w", "session": run}
-    values["event"] = run
+    values |= {"event": run, "upload": run, "part": 1}
     unguarded = []
     for template, methods in fleet.api("GET", "/openapi.json").json()["paths"].items():
         for method, operation in methods.items():
