@@ -32,7 +32,7 @@ pub mod view;
 pub mod why;
 
 pub use config::CoreConfig;
-pub use decide::{Core, Decision, Fenced, NotRetried, OutputCheck};
+pub use decide::{Core, Decision, Fenced, NotRetried, OutputCheck, WorkerAccess};
 pub use lost_workers::LOST_WORKERS_KEPT;
 pub use schedule::WEIGHT_MAX;
 pub use state::{Illegal, JournalState};

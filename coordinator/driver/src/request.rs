@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use longshore_core::NotRetried;
 use longshore_core::journal::NotPassed;
 use longshore_core::view::{LiveStep, QueueView, RunningStep, SnapshotView};
+use longshore_core::{NotRetried, WorkerAccess};
 use longshore_documents::accounts::{Exceeded, Limits, Usage};
 use longshore_pipeline::{Pipeline, STEPS_MAX};
 use longshore_protocol::outcome::CancelledBy;
@@ -34,17 +34,15 @@ pub enum Request {
         /// The request to handle.
         request: Box<Request>,
     },
-    /// Check whether a worker needs a blob, and so may read it.
-    MayRead {
+    /// Check whether a worker's work needs an access, which is then allowed.
+    MayAccess {
         /// The worker that asks.
         worker: WorkerId,
         /// The public key with which the worker authenticated.
         key: PublicKey,
-        /// The requested blob.
-        blob: BlobHash,
-        /// Whether one of the worker's debug sessions needs the blob.
-        is_in_session: bool,
-        /// Receives whether the worker may read the blob.
+        /// What the worker wants to do.
+        access: WorkerAccess,
+        /// Receives whether the worker may do that.
         reply: oneshot::Sender<bool>,
     },
     /// Submit a run.
@@ -255,7 +253,7 @@ impl Request {
             Self::Queue { reply } => reply.is_closed(),
             Self::Running { reply, .. } => reply.is_closed(),
             Self::Delete { reply, .. } => reply.is_closed(),
-            Self::Drain { reply, .. } | Self::MayRead { reply, .. } => reply.is_closed(),
+            Self::Drain { reply, .. } | Self::MayAccess { reply, .. } => reply.is_closed(),
             Self::Debug { reply, .. } => reply.is_closed(),
             Self::LiveStep { reply, .. } => reply.is_closed(),
             Self::Retry { reply, .. } => reply.is_closed(),
@@ -279,7 +277,7 @@ impl Request {
             | Self::Debug { .. }
             | Self::Running { .. }
             | Self::Queue { .. }
-            | Self::MayRead { .. }
+            | Self::MayAccess { .. }
             | Self::Cleanup { .. }
             | Self::Pin { .. } => 1,
             Self::RemoveSnapshots { snapshots, .. } => snapshots.len().max(1),

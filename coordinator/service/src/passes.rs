@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use longshore_core::WorkerAccess;
 use longshore_documents::accounts::WorkerPass;
 use longshore_driver::request::Request;
 use longshore_protocol::backoff::Backoff;
@@ -56,12 +57,7 @@ impl Service {
     /// `hello` message. This check is needed because anybody with a worker token can obtain a credential for any worker
     /// name.
     pub async fn check_current(&self, pass: &WorkerPass) -> Result<(), ServiceError> {
-        let worker = pass.worker.clone();
-        let key = pass.key.clone();
-        let blob = BlobHash::of(b"");
-        let is_current =
-            self.command(|reply| Request::MayRead { worker, key, blob, is_in_session: true, reply }).await?;
-        is_current.then_some(()).ok_or(ServiceError::NoPass)
+        self.allows(pass, WorkerAccess::Other).await?.then_some(()).ok_or(ServiceError::NoPass)
     }
 
     /// Checks that the worker needs a blob. The error does not reveal whether the blob exists. It is not `NotFound`,
@@ -72,18 +68,35 @@ impl Service {
         blob: &BlobHash,
         is_in_session: impl Fn() -> bool + Send + Sync,
     ) -> Result<(), ServiceError> {
+        let access = || if is_in_session() { WorkerAccess::Other } else { WorkerAccess::Read(blob.clone()) };
+        self.allows_soon(pass, access).await?.then_some(()).ok_or(ServiceError::NotNeeded)
+    }
+
+    /// P38: whether the worker runs an attempt of the tenant `made_by`, or for a layer whether it was told to push.
+    pub async fn may_upload(&self, pass: &WorkerPass, made_by: Option<&str>) -> Result<bool, ServiceError> {
+        self.allows_soon(pass, || WorkerAccess::Upload(made_by.map(str::to_owned))).await
+    }
+
+    /// Asks the leader again and again for [`CLAIM_WAIT`].
+    async fn allows_soon(
+        &self,
+        pass: &WorkerPass,
+        access: impl Fn() -> WorkerAccess + Send + Sync,
+    ) -> Result<bool, ServiceError> {
         let give_up = Instant::now() + CLAIM_WAIT;
         let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_MAX);
         while Instant::now() < give_up {
-            let is_in_session = is_in_session();
-            let worker = pass.worker.clone();
-            let key = pass.key.clone();
-            let blob = blob.clone();
-            if self.command(|reply| Request::MayRead { worker, key, blob, is_in_session, reply }).await? {
-                return Ok(());
+            if self.allows(pass, access()).await? {
+                return Ok(true);
             }
             backoff.wait().await;
         }
-        Err(ServiceError::NotNeeded)
+        Ok(false)
+    }
+
+    async fn allows(&self, pass: &WorkerPass, access: WorkerAccess) -> Result<bool, ServiceError> {
+        let worker = pass.worker.clone();
+        let key = pass.key.clone();
+        self.command(|reply| Request::MayAccess { worker, key, access, reply }).await
     }
 }

@@ -7,6 +7,7 @@ use axum::extract::rejection::{JsonRejection, PathRejection};
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
+use longshore_documents::accounts::WorkerPass;
 use longshore_http::ApiError;
 use longshore_http::auth::worker_pass;
 use longshore_protocol::bucket::{BucketOffer, SignedAddress, UploadRequest, UploadState, UploadedParts};
@@ -44,10 +45,15 @@ pub(crate) async fn begin(
     headers: HeaderMap,
     request: Result<Json<UploadRequest>, JsonRejection>,
 ) -> Result<Json<UploadState>, ApiError> {
-    check_uploader(&service, &headers).await?;
+    let pass = check_uploader(&service, &headers).await?;
     let Json(request) = request?;
     // A tenant must never get to store unchecked bytes under a name that other tenants may need.
     if caller.is_tenant() {
+        return Ok(Json(UploadState::Declined));
+    }
+    if let Some(pass) = pass
+        && !service.may_upload(&pass, request.made_by.as_deref()).await?
+    {
         return Ok(Json(UploadState::Declined));
     }
     Ok(Json(match state_if_stored(&service, &request).await? {
@@ -93,9 +99,10 @@ pub(crate) async fn abort(
     Ok(StatusCode::NO_CONTENT)
 }
 
-async fn check_uploader(service: &Service, headers: &HeaderMap) -> Result<(), ServiceError> {
+/// Returns the worker's pass if the coordinator requires one.
+async fn check_uploader(service: &Service, headers: &HeaderMap) -> Result<Option<WorkerPass>, ServiceError> {
     service.live.as_ref().ok_or(ServiceError::ReadOnly)?;
-    service.require_pass(worker_pass(headers)).await.map(drop)
+    service.require_pass(worker_pass(headers)).await
 }
 
 /// How an upload ends if its blob exists already, or `None` if the blob does not exist. A tenant gets another tenant's

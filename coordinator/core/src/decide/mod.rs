@@ -77,6 +77,7 @@ pub(crate) use self::holds::Hold;
 use self::images::Resolving;
 use self::rate_limits::RateLimit;
 pub use self::retry::NotRetried;
+pub use self::secrets::WorkerAccess;
 use super::config::CoreConfig;
 use super::fleet::Fleet;
 use super::journal::{

@@ -12,14 +12,41 @@ use super::{Core, Decision, Sender};
 use crate::journal::SecretsWanted;
 use crate::state::{AttemptKey, Ownership};
 
+/// What a worker asks to be allowed (P33).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum WorkerAccess {
+    /// Something that the caller checks by itself, such as a blob for a debug session.
+    Other,
+    /// To read a blob.
+    Read(BlobHash),
+    /// To upload outputs of this tenant by signed addresses, or with `None` a layer (P38).
+    Upload(Option<String>),
+}
+
 impl Core {
-    /// Whether a worker is alive and its current process has this public key.
-    pub fn has_key(&self, worker: &WorkerId, key: &PublicKey) -> bool {
+    /// Whether a worker is alive, its current process has this public key, and its work needs this access.
+    pub fn allows(&self, worker: &WorkerId, key: &PublicKey, access: &WorkerAccess) -> bool {
         self.state.workers.get(worker).is_some_and(|worker| worker.alive && worker.hello.key.as_ref() == Some(key))
+            && self.needs_access(worker, access)
+    }
+
+    /// Whether one of a worker's attempts or transfers needs this access.
+    pub fn needs_access(&self, worker: &WorkerId, access: &WorkerAccess) -> bool {
+        match access {
+            WorkerAccess::Other => true,
+            WorkerAccess::Read(blob) => self.needs_blob(worker, blob),
+            WorkerAccess::Upload(Some(tenant)) => {
+                let mut owned = self.state.workers.get(worker).into_iter().flat_map(|worker| worker.owned.keys());
+                owned.any(|key| *self.state.runs[&key.run].tenant == **tenant)
+            }
+            WorkerAccess::Upload(None) => {
+                self.fleet.transfers.orders_of(worker).any(|(_, order)| matches!(order, Control::Push(_)))
+            }
+        }
     }
 
     /// Whether a worker needs a blob, either for one of its attempts or for a snapshot that it was told to fetch.
-    pub fn needs_blob(&self, worker: &WorkerId, blob: &BlobHash) -> bool {
+    fn needs_blob(&self, worker: &WorkerId, blob: &BlobHash) -> bool {
         let mut owned = self.state.workers.get(worker).into_iter().flat_map(|worker| worker.owned.keys());
         let of_attempt = |key: &AttemptKey| {
             let run = &self.state.runs[&key.run];

@@ -1,7 +1,7 @@
 //! Snapshots and images move to other hosts (P23, P24), and are deleted when a host needs disk space (P27).
 
-use longshore_core::Decision;
 use longshore_core::journal::{Input, RunOutcome};
+use longshore_core::{Decision, WorkerAccess};
 use longshore_protocol::control::Control;
 use longshore_protocol::heartbeat::Heartbeat;
 use longshore_protocol::transfer::TransferFault;
@@ -30,6 +30,24 @@ fn across_pools() -> (TestCore, RunId, SnapshotId) {
     assert_eq!(orders(&core.pass_first("a", &submitted)), ["a: push"]);
     let snapshot = core.snapshot_of(run, "s");
     (core, run, snapshot)
+}
+
+#[test]
+fn p38_a_worker_needs_to_upload_only_for_its_attempts_and_pushes() {
+    let needs = |core: &TestCore, worker: &str, made_by: Option<&str>| {
+        core.needs_access(&worker.parse().unwrap(), &WorkerAccess::Upload(made_by.map(str::to_owned)))
+    };
+    let (mut core, _, snapshot) = across_pools();
+    assert!(needs(&core, "a", None) && !needs(&core, "b", None));
+    core.pushed("a", &snapshot);
+    assert!(!needs(&core, "a", None));
+
+    let (run, _) = core.submit_for("blue", vec![step("s")]);
+    core.accept("a", &claim(run, "s", 1));
+    assert!(needs(&core, "a", Some("blue")));
+    assert!(!needs(&core, "a", Some("red")) && !needs(&core, "b", Some("blue")));
+    core.finish("a", &claim(run, "s", 1), Outcome::Passed);
+    assert!(!needs(&core, "a", Some("blue")));
 }
 
 #[test]

@@ -30,10 +30,8 @@ impl Writer {
         };
         match command {
             Request::Audited { .. } => unreachable!("a request has one entry"),
-            Request::MayRead { worker, key, blob, is_in_session, reply } => {
-                reply
-                    .send(self.core.has_key(&worker, &key) && (is_in_session || self.core.needs_blob(&worker, &blob)))
-                    .ok();
+            Request::MayAccess { worker, key, access, reply } => {
+                reply.send(self.core.allows(&worker, &key, &access)).ok();
             }
             Request::Submit { submit, reply } => {
                 let answer = self.submit(*submit, changes).await?;
