@@ -22,6 +22,9 @@ pub(crate) const PATIENCE: Duration = Duration::from_mins(10);
 /// How often a metric is polled. Rendering the metrics takes some of the leader's time.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
+/// How often the coordinators are asked who leads, as by a load balancer. The statements for that are counted too.
+const PROBE_EVERY: Duration = Duration::from_secs(1);
+
 pub(crate) struct Cluster {
     pub(crate) side: Side,
     /// The coordinators' API.
@@ -95,6 +98,7 @@ impl Cluster {
             lease_secs: LEASE_SECS,
             args: shape.args,
             env: Vec::new(),
+            look_every: PROBE_EVERY,
         };
         let began = Instant::now();
         let pair = CoordinatorPair::start_with(postgres.remote.clone(), tempfile::tempdir()?, settings).await;

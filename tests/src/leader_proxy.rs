@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// How often each coordinator is asked whether it is the leader. This is a tenth of the time that a takeover takes.
+/// How often tests ask each coordinator whether it is the leader. This is a tenth of the time that a takeover takes.
 pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// The timeout for each request. It is needed because a frozen coordinator never responds.
@@ -28,13 +28,17 @@ pub struct LeaderProxy {
 }
 
 impl LeaderProxy {
-    /// Listens at `address` and forwards to whichever of these coordinators leads.
-    pub async fn start(address: &str, coordinators: Vec<String>) -> Self {
+    /// Listens at `address` and forwards to whichever of these coordinators leads. Asks them once in `look_every`.
+    pub async fn start(address: &str, coordinators: Vec<String>, look_every: Duration) -> Self {
         let listener = TcpListener::bind(address).await.unwrap_or_else(|e| panic!("{address}: {e}"));
         let (sender, leader) = watch::channel(None);
         let stop = CancellationToken::new();
         let coordinators = Arc::new(coordinators);
-        tokio::spawn(stop.clone().run_until_cancelled_owned(watch_leader(Arc::clone(&coordinators), sender)));
+        tokio::spawn(stop.clone().run_until_cancelled_owned(watch_leader(
+            Arc::clone(&coordinators),
+            look_every,
+            sender,
+        )));
         tokio::spawn(stop.clone().run_until_cancelled_owned(accept(listener, coordinators, leader.clone())));
         Self { leader, _stops_tasks: stop.drop_guard() }
     }
@@ -45,14 +49,14 @@ impl LeaderProxy {
     }
 }
 
-async fn watch_leader(coordinators: Arc<Vec<String>>, leader: watch::Sender<Option<usize>>) {
+async fn watch_leader(coordinators: Arc<Vec<String>>, look_every: Duration, leader: watch::Sender<Option<usize>>) {
     let client = longshore_protocol::http::plain()
         .no_proxy()
         .pool_max_idle_per_host(0)
         .timeout(TIMEOUT)
         .build()
         .expect("no TLS");
-    let mut interval = tokio::time::interval(LOOK_EVERY);
+    let mut interval = tokio::time::interval(look_every);
     let mut timeouts = 0;
     loop {
         interval.tick().await;

@@ -39,12 +39,21 @@ pub struct PairSettings {
     pub args: Vec<String>,
     /// More environment variables.
     pub env: Vec<(String, String)>,
+    /// How often the proxy asks both coordinators who leads. Each question costs them a statement or two.
+    pub look_every: Duration,
 }
 
 impl Default for PairSettings {
     fn default() -> Self {
         let program = binary::longshore().to_owned();
-        Self { program, prefix: unique_prefix(), lease_secs: LEASE_SECS, args: Vec::new(), env: Vec::new() }
+        Self {
+            program,
+            prefix: unique_prefix(),
+            lease_secs: LEASE_SECS,
+            args: Vec::new(),
+            env: Vec::new(),
+            look_every: LOOK_EVERY,
+        }
     }
 }
 
@@ -89,7 +98,12 @@ impl CoordinatorPair {
         let amqp = services::env("LONGSHORE_TEST_AMQP");
         let address = free_address();
         let members = [(); 2].map(|()| Member { address: free_address(), process: None });
-        let proxy = LeaderProxy::start(&address, members.iter().map(|member| member.address.clone()).collect()).await;
+        let proxy = LeaderProxy::start(
+            &address,
+            members.iter().map(|member| member.address.clone()).collect(),
+            settings.look_every,
+        )
+        .await;
         let endpoints = Endpoints { prefix, amqp, address, database };
         let mut pair = Self { endpoints, members, proxy, state, settings };
         for index in 0..2 {

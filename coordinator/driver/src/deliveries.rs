@@ -22,8 +22,12 @@ const PREFETCH_EVENTS: u16 = 1_024;
 const EVENTS_MAX: usize = 2_000;
 
 /// The limit of unacknowledged heartbeats: as many as a fleet of a thousand workers sends while an fsync takes 100 ms.
-/// Heartbeats are small, so they need little memory.
+/// Most heartbeats are small, so they need little memory.
 const PREFETCH_HEARTBEATS: u16 = 256;
+
+/// About how many bytes of heartbeats a batch has at most. A heartbeat with whole lists can have 256 KiB and take the
+/// core several milliseconds, so hundreds of those would hold up results and the renewal of leadership (P21).
+const HEARTBEAT_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// The limit of unacknowledged output messages. Most are small, and a full batch of events needs as many, because each
 /// step that prints sends at least one. At 256 KiB each they would hold 128 MiB, but that takes 16 workers that all send
@@ -117,7 +121,7 @@ impl Deliveries {
             taken
         };
         let events = take(InboundQueue::Events, events, EVENTS_MAX, wire::count);
-        take(InboundQueue::Heartbeats, heartbeats, PREFETCH_HEARTBEATS.into(), |_| 1);
+        take(InboundQueue::Heartbeats, heartbeats, HEARTBEAT_BYTES_MAX, <[u8]>::len);
         self.output_paused_until.take_if(|until| *until <= Instant::now());
         if self.output_paused_until.is_none() {
             let beside_results = OUTPUT_BYTES_MAX.min(OUTPUT_BYTES_BESIDE_RESULTS + events * ROW_BYTES);

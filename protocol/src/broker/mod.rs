@@ -52,7 +52,7 @@ pub trait Broker: Send + Sync {
     fn close(&self) -> BoxFuture<'_, ()>;
 }
 
-/// A message to publish. Always persistent and mandatory (P2).
+/// A message to publish. It is always mandatory (P2).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outgoing {
     /// The destination.
@@ -61,12 +61,19 @@ pub struct Outgoing {
     pub body: Vec<u8>,
     /// Short texts for people who inspect the queue, for instance the reason for a dead letter.
     pub headers: BTreeMap<String, String>,
+    /// Whether the broker writes the message to its disk, so that the message survives a restart.
+    pub is_persistent: bool,
 }
 
 impl Outgoing {
-    /// A message without headers.
+    /// A persistent message without headers.
     pub fn new(to: Address, body: Vec<u8>) -> Self {
-        Self { to, body, headers: BTreeMap::new() }
+        Self { to, body, headers: BTreeMap::new(), is_persistent: true }
+    }
+
+    /// A message that the broker may lose when it restarts, because another one replaces it soon.
+    pub fn transient(to: Address, body: Vec<u8>) -> Self {
+        Self { is_persistent: false, ..Self::new(to, body) }
     }
 
     /// Appends this message to the batch `messages`. If there is room, the message is merged into the body of the last

@@ -87,8 +87,8 @@ pub async fn p1_bytes_and_headers_arrive_unchanged<B: TestBroker>(fixture: &Fixt
     let headers =
         BTreeMap::from([("x-one".to_owned(), "snow \u{2603}".to_owned()), ("x-two".to_owned(), String::new())]);
     let batch = vec![
-        Outgoing { to: events.address(), body: large.clone(), headers: headers.clone() },
-        Outgoing::new(events.address(), Vec::new()),
+        Outgoing { headers: headers.clone(), ..Outgoing::new(events.address(), large.clone()) },
+        Outgoing::transient(events.address(), Vec::new()),
     ];
     fixture.broker.publish(batch).await.unwrap();
     let mut consumer = fixture.broker.consume(&events, 10).await.unwrap();

@@ -44,7 +44,11 @@ pub(super) async fn send(worker: Arc<Worker>) {
         // A heartbeat is never queued or repeated, because the next one replaces it.
         if worker.host.broker.connected() {
             let heartbeat = heartbeat(&worker);
-            let message = Outgoing::new(to.clone(), wire::encode(&HeartbeatMessage::Heartbeat(heartbeat)));
+            let body = wire::encode(&HeartbeatMessage::Heartbeat(heartbeat));
+            let message = match worker.shared.kind.side {
+                Side::Ours => Outgoing::transient(to.clone(), body),
+                Side::Baseline => Outgoing::new(to.clone(), body),
+            };
             let _ = timeout(every, worker.host.broker.publish(vec![message])).await;
         }
     }

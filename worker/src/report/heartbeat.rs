@@ -98,5 +98,5 @@ fn messages<E: Engine>(context: &Context<E>) -> Vec<Outgoing> {
     });
     let body = wire::encode(&HeartbeatMessage::Heartbeat(heartbeat));
     let to = |shard| context.topology.heartbeats(shard).address();
-    (0..Shard::COUNT).map(|shard| Outgoing::new(to(Shard(shard)), body.clone())).collect()
+    (0..Shard::COUNT).map(|shard| Outgoing::transient(to(Shard(shard)), body.clone())).collect()
 }

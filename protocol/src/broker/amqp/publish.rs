@@ -21,6 +21,9 @@ const BATCHES_MAX: usize = 32;
 /// The delivery mode with which RabbitMQ writes a message to disk before it confirms it.
 const PERSISTENT: u8 = 2;
 
+/// The delivery mode with which a classic queue confirms a message without writing it to disk.
+const TRANSIENT: u8 = 1;
+
 /// How many messages are handed to lapin before waiting for them to be written. The number is limited, because lapin
 /// copies their bodies.
 const TOGETHER: usize = 32;
@@ -99,7 +102,7 @@ impl<'a> Ready<'a> {
             headers.insert(address::name(key)?, AMQPValue::LongString(LongString::from(text.as_str())));
         }
         let properties = BasicProperties::default()
-            .with_delivery_mode(PERSISTENT)
+            .with_delivery_mode(if message.is_persistent { PERSISTENT } else { TRANSIENT })
             .with_content_type("application/json".into())
             // Use the index in the batch as the message id, to identify the message if the broker returns it as
             // unroutable.

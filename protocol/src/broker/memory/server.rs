@@ -110,7 +110,7 @@ impl Server {
 
     /// Publishes a message. If a queue is full, waits for room until the timeout.
     pub(super) async fn publish(&self, connection: u64, outgoing: Outgoing) -> Result<Routing, BrokerError> {
-        let Outgoing { to, body, headers } = outgoing;
+        let Outgoing { to, body, headers, .. } = outgoing;
         let message = Arc::new(Message { body, headers });
         let started = Instant::now();
         loop {
