@@ -40,9 +40,10 @@ impl Profile {
         std::fs::create_dir_all(&dir)?;
         let samples = dir.join(format!("{name}.perf"));
         // Profile the whole machine, because dockerd, containerd, runc and the broker are part of every result. Without
-        // perf, the profile has only the CPU time of commands.
+        // perf, the profile has only the CPU time of commands. The kernel's timer is used, because many virtual machines
+        // have no cycle counter or a costly one.
         let perf = Command::new("perf")
-            .args(["record", "--quiet", "--all-cpus", "--freq", FREQUENCY, "--output"])
+            .args(["record", "--quiet", "--all-cpus", "--event", "cpu-clock", "--freq", FREQUENCY, "--output"])
             .arg(&samples)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
