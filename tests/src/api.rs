@@ -68,7 +68,8 @@ impl Fleet {
         let id = run.to_string();
         let url = self.url("");
         let file = file.display().to_string();
-        let args = [&["submit", "--run-id", &id, "--coordinator", &url, &file], flags].concat();
+        let mut args = [&["submit", "--run-id", &id, "--coordinator", &url, &file], flags].concat();
+        args.extend(self.token.iter().flat_map(|token| ["--token", token]));
         self.remember(run);
         let args: Vec<String> = args.into_iter().map(str::to_owned).collect();
         (run, Process::start(&format!("submit {run}"), &args))
@@ -94,7 +95,8 @@ impl Fleet {
     /// Runs `longshore ARGS` as a client of this fleet and returns its output. It must succeed.
     pub async fn cli(&self, args: &[&str]) -> String {
         let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
-        let env = [("LONGSHORE_COORDINATOR".to_owned(), self.url(""))];
+        let mut env = vec![("LONGSHORE_COORDINATOR".to_owned(), self.url(""))];
+        env.extend(self.token.clone().map(|token| ("LONGSHORE_TOKEN".to_owned(), token)));
         let (code, lines) = Process::start_with(&args[0], &args, &env, &[]).exits().await;
         let output = lines.join("\n");
         assert_eq!(code, 0, "longshore {args:?}: {output}");

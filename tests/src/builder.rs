@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use reqwest::header::AUTHORIZATION;
+
 use crate::fleet::{Fleet, Worker, WorkerSpec};
 use crate::pair::{CoordinatorPair, Endpoints};
 use crate::ports::free_address;
@@ -18,6 +20,7 @@ pub struct FleetBuilder {
     program: Option<PathBuf>,
     amqp: Option<String>,
     lease_secs: Option<u32>,
+    token: Option<String>,
     coordinators: Option<Endpoints>,
     coordinator_args: Vec<String>,
     keeps_secrets: bool,
@@ -94,6 +97,13 @@ impl FleetBuilder {
         self
     }
 
+    /// Makes the coordinator require this token, which the workers and the test's requests then send.
+    #[must_use]
+    pub fn token(mut self, token: &str) -> Self {
+        self.token = Some(token.to_owned());
+        self.env("LONGSHORE_TOKEN", token)
+    }
+
     /// Runs another build of `longshore` as the coordinator and the workers, such as an earlier release.
     #[must_use]
     pub fn program(mut self, program: &Path) -> Self {
@@ -142,6 +152,8 @@ impl FleetBuilder {
             let amqp = self.amqp.unwrap_or_else(|| services::env("LONGSHORE_TEST_AMQP"));
             (unique_prefix(), amqp, free_address(), None)
         };
+        let bearer = self.token.iter().map(|token| (AUTHORIZATION, format!("Bearer {token}").parse().expect("ASCII")));
+        let http = longshore_protocol::http::plain().no_proxy().default_headers(bearer.collect());
         Fleet {
             program: self.program.unwrap_or_else(|| binary::longshore().to_owned()),
             prefix,
@@ -155,7 +167,8 @@ impl FleetBuilder {
             has_ordinary_workers: self.has_ordinary_workers,
             env: self.env,
             workers,
-            http: longshore_protocol::http::plain().no_proxy().build().expect("no TLS to set up"),
+            http: http.build().expect("no TLS to set up"),
+            token: self.token,
             runs: std::sync::Mutex::default(),
         }
     }

@@ -41,6 +41,7 @@ pub struct Fleet {
     pub(crate) env: Vec<(String, String)>,
     pub(crate) workers: BTreeMap<String, Worker>,
     pub(crate) http: Client,
+    pub(crate) token: Option<String>,
     pub(crate) runs: Mutex<Vec<RunId>>,
 }
 

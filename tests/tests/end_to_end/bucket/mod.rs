@@ -19,7 +19,7 @@ const DATA_BYTES: u64 = 35_000_000;
 
 const UNREACHABLE: &str = "longshore_worker_bucket_unreachable";
 
-/// Two hosts in different pools, which reach the coordinator through a proxy.
+/// Two hosts in different pools, which reach the coordinator through a proxy. Each gets only what its work needs (P33).
 struct Hosts {
     fleet: Fleet,
     coordinator: Proxy,
@@ -28,6 +28,7 @@ struct Hosts {
 impl Hosts {
     async fn start(s3: &S3Server, for_workers: &str) -> Self {
         let fleet = Fleet::new().worker("one", 1).worker("two", 2).args(&["--pool", "other"]);
+        let fleet = fleet.token("token-of-the-operator").coordinator_args(&["--strict-workers"]);
         // The proxy breaks only requests that have `/blobs/` in their path.
         let fleet = S3Server::serve(fleet, "blobs", s3.address()).env("LONGSHORE_S3_FOR_WORKERS", for_workers);
         let mut fleet = fleet.env("LONGSHORE_LOG", "debug").lease_secs(60).prepare();
