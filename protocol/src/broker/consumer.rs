@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 
 use super::error::BrokerError;
 
@@ -59,6 +59,9 @@ pub struct Delivery {
 
 /// What a broker implements to acknowledge or requeue a [`Delivery`].
 pub trait Acker: Debug + Send + Sync {
+    /// Announces that [`ack`](Self::ack) follows, so that the ack of another delivery may cover this one.
+    fn finished(&self) {}
+
     /// See [`Delivery::ack`].
     fn ack(self: Box<Self>) -> BoxFuture<'static, Result<(), BrokerError>>;
 
@@ -87,6 +90,14 @@ impl Delivery {
     /// broker then redelivers the message.
     pub async fn ack(self) -> Result<(), BrokerError> {
         self.acker.ack().await
+    }
+
+    /// Acknowledges these messages and no others, with as few requests as possible. Returns the first error.
+    pub async fn ack_all(deliveries: Vec<Self>) -> Result<(), BrokerError> {
+        for delivery in &deliveries {
+            delivery.acker.finished();
+        }
+        join_all(deliveries.into_iter().map(Self::ack)).await.into_iter().collect()
     }
 
     /// Returns the message to the queue, for the next consumer. The broker counts this against the queue's delivery

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use longshore_protocol::broker::{BrokerError, PublishError};
+use longshore_protocol::broker::{BrokerError, Delivery, PublishError};
 
 use super::{Fixture, TestBroker, messages, take, text};
 
@@ -54,6 +54,31 @@ pub async fn p4_a_delivery_can_be_acked_after_its_consumer_is_gone<B: TestBroker
     assert_eq!(take(&mut other).await, "2");
     fixture.publish(&jobs, &["3"]).await;
     assert_eq!(take(&mut other).await, "3", "the ack counted although the consumer was gone");
+}
+
+pub async fn acking_several_messages_acks_no_others<B: TestBroker>(fixture: &Fixture<B>) {
+    let jobs = fixture.jobs().await;
+    fixture.publish(&jobs, &["1", "2", "held", "4", "5", "6", "7", "last"]).await;
+    let mut consumer = fixture.broker.consume(&jobs, 7).await.unwrap();
+    let mut taken = Vec::new();
+    for _ in 0..7 {
+        taken.push(consumer.next().await.unwrap());
+    }
+    let later = taken.split_off(5);
+    let held = taken.remove(2);
+    Delivery::ack_all(taken).await.unwrap();
+    let last = consumer.next().await.unwrap();
+    held.requeue().await.unwrap();
+    let again = consumer.next().await.unwrap();
+    assert_eq!(text(&again), "held");
+    Delivery::ack_all(later.into_iter().rev().chain([again]).collect()).await.unwrap();
+    consumer.cancel().await;
+    drop(last);
+
+    let mut other = fixture.broker.consume(&jobs, 1).await.unwrap();
+    assert_eq!(take(&mut other).await, "last");
+    fixture.publish(&jobs, &["new"]).await;
+    assert_eq!(take(&mut other).await, "new");
 }
 
 pub async fn a_returned_message_is_marked_as_redelivered<B: TestBroker>(fixture: &Fixture<B>) {

@@ -128,6 +128,7 @@ macro_rules! every_test {
                 p4_prefetch_limits_unacked_messages,
                 p4_cancel_returns_deliveries_that_were_not_taken,
                 p4_a_delivery_can_be_acked_after_its_consumer_is_gone,
+                acking_several_messages_acks_no_others,
                 a_returned_message_is_marked_as_redelivered,
                 unacked_messages_return_when_the_connection_closes,
                 a_dropped_delivery_returns_when_its_consumer_ends,

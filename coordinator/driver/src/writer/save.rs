@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 
-use futures_util::future::join_all;
 use longshore_core::journal::Entry;
 use longshore_core::view::StepView;
 use longshore_protocol::RunId;
@@ -104,7 +103,11 @@ impl Writer {
         } else if !changes.workers.is_empty() {
             self.update_workers(&changes.workers);
         }
-        ack(changes.acks).await;
+        // Only log a failed acknowledgement. The connection is gone, so the broker redelivers the messages, which are
+        // then treated as duplicates.
+        if let Err(error) = Delivery::ack_all(changes.acks).await {
+            tracing::debug!(%error, "cannot ack messages");
+        }
     }
 
     /// Hands the batch's messages to the publisher.
@@ -186,16 +189,5 @@ fn count_starts(batch: &Batch) {
     let started: BTreeSet<_> = batch.entries.iter().filter_map(start).collect();
     for view in views(batch) {
         view.attempts.iter().filter(|it| started.contains(&(view.execution, it.attempt))).for_each(attempt_started);
-    }
-}
-
-/// Acknowledges all messages concurrently. Done in sequence, each would cost a round trip to the connection's task.
-async fn ack(deliveries: Vec<Delivery>) {
-    for acked in join_all(deliveries.into_iter().map(Delivery::ack)).await {
-        // Only log a failed acknowledgement. The connection is gone, so the broker redelivers the message, which is
-        // then treated as a duplicate.
-        if let Err(error) = acked {
-            tracing::debug!(%error, "cannot ack a message");
-        }
     }
 }

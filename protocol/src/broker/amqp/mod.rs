@@ -9,7 +9,7 @@
 //! - `publish` sends batches and waits for their confirms, `count` asks how many messages wait;
 //! - `connections` holds the links of one broker (P2);
 //! - `consume` receives messages: a `subscriber` makes a `subscription` on each new connection, which fills the
-//!   `inbox`.
+//!   `inbox`. `unsettled` lets one ack cover many messages.
 
 mod address;
 mod connections;
@@ -25,6 +25,7 @@ mod session;
 mod stream;
 mod subscriber;
 mod subscription;
+mod unsettled;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;

@@ -65,7 +65,7 @@ impl Subscriber {
             match consuming {
                 Ok((channel, deliveries)) => {
                     let queue = self.queue.name.as_str().into();
-                    return Ok(Subscription { session, channel, deliveries, queue });
+                    return Ok(Subscription { session, channel, deliveries, queue, unsettled: Arc::default() });
                 }
                 // Retry without resetting `checks`, the count of failed leader checks. The error may mean that RabbitMQ
                 // itself gave up waiting for the queue's leader.

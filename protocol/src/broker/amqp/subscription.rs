@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::inbox::Inbox;
 use super::session::{CLOSE_TIMEOUT, Session, lost};
+use super::unsettled::{Ack, Unsettled};
 use crate::broker::{Acker, BrokerError, Delivery};
 
 /// The options for returning a message to its queue. Messages are requeued with `basic.reject`, because since RabbitMQ
@@ -24,6 +25,7 @@ pub(super) struct Subscription {
     pub(super) channel: Channel,
     pub(super) deliveries: lapin::Consumer,
     pub(super) queue: Arc<str>,
+    pub(super) unsettled: Arc<Unsettled>,
 }
 
 /// Who ended a subscription.
@@ -73,8 +75,13 @@ impl Subscription {
 
     fn convert(&self, delivery: lapin::message::Delivery) -> Delivery {
         let headers = delivery.properties.headers().as_ref().map_or_default(texts);
-        let acker =
-            AmqpAcker { acker: delivery.acker, session: Arc::clone(&self.session), _channel: self.channel.clone() };
+        self.unsettled.delivered(delivery.delivery_tag);
+        let acker = AmqpAcker {
+            tag: delivery.delivery_tag,
+            unsettled: Arc::clone(&self.unsettled),
+            session: Arc::clone(&self.session),
+            channel: self.channel.clone(),
+        };
         Delivery::new(Arc::clone(&self.queue), delivery.data, headers, delivery.redelivered, acker)
     }
 }
@@ -91,33 +98,42 @@ fn texts(headers: &FieldTable) -> BTreeMap<String, String> {
 
 /// Acks on the channel of the delivery.
 struct AmqpAcker {
-    acker: lapin::Acker,
+    tag: u64,
+    unsettled: Arc<Unsettled>,
     session: Arc<Session>,
     /// Keeps the delivery's channel open. Lapin closes a channel when its last handle is dropped. The channel must
     /// outlive its consumer until every delivery is acked, because a worker cancels its consumer before it acks (P4).
-    _channel: Channel,
+    channel: Channel,
 }
 
 impl Acker for AmqpAcker {
+    fn finished(&self) {
+        self.unsettled.finished(self.tag);
+    }
+
     fn ack(self: Box<Self>) -> BoxFuture<'static, Result<(), BrokerError>> {
-        async move { check(self.session.answer(self.acker.ack(BasicAckOptions::default())).await) }.boxed()
+        async move {
+            let Some(Ack { tag, multiple }) = self.unsettled.ack_for(self.tag) else { return Ok(()) };
+            self.settle(tag, self.channel.basic_ack(tag, BasicAckOptions { multiple })).await
+        }
+        .boxed()
     }
 
     fn requeue(self: Box<Self>) -> BoxFuture<'static, Result<(), BrokerError>> {
-        async move { check(self.session.answer(self.acker.reject(REQUEUE)).await) }.boxed()
+        async move { self.settle(self.tag, self.channel.basic_reject(self.tag, REQUEUE)).await }.boxed()
     }
 }
 
-fn check(answer: lapin::Result<bool>) -> Result<(), BrokerError> {
-    match answer {
-        Ok(true) => Ok(()),
-        Ok(false) => Err(BrokerError::Lost { reason: "its channel is gone".to_owned() }),
-        Err(error) => Err(lost(&error)),
+impl AmqpAcker {
+    async fn settle(&self, tag: u64, request: impl Future<Output = lapin::Result<()>>) -> Result<(), BrokerError> {
+        self.session.answer(request).await.map_err(|error| lost(&error))?;
+        self.unsettled.sent(tag);
+        Ok(())
     }
 }
 
 impl std::fmt::Debug for AmqpAcker {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("AmqpAcker").field("acker", &self.acker).finish_non_exhaustive()
+        f.debug_struct("AmqpAcker").field("tag", &self.tag).finish_non_exhaustive()
     }
 }
