@@ -20,7 +20,7 @@ use crate::testbed::{LEASE_SECS, Testbed};
 pub(crate) const PATIENCE: Duration = Duration::from_mins(10);
 
 /// How often a metric is polled. Rendering the metrics takes some of the leader's time.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 /// How often the coordinators are asked who leads, as by a load balancer. The statements for that are counted too.
 const PROBE_EVERY: Duration = Duration::from_secs(1);
@@ -118,7 +118,12 @@ impl Cluster {
 
     /// The leader's metrics.
     pub(crate) async fn metrics(&self) -> Result<Metrics> {
-        let request = self.http.get(self.fleet.url("/metrics")).timeout(PATIENCE);
+        self.metrics_of(&self.fleet.url("")).await
+    }
+
+    /// The metrics of the coordinator at this URL.
+    pub(crate) async fn metrics_of(&self, url: &str) -> Result<Metrics> {
+        let request = self.http.get(format!("{url}/metrics")).timeout(PATIENCE);
         Ok(Metrics(request.send().await?.error_for_status()?.text().await?))
     }
 

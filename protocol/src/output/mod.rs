@@ -43,9 +43,17 @@ pub struct OutputMessage {
     pub followed: Option<bool>,
 }
 
-/// How long a worker gathers output that nobody follows (P15). A longer time would save more messages and database
-/// rows, but a host that fails takes this much of its steps' output with it.
-pub const GATHER_MS: u64 = 2_000;
+/// How long a worker gathers output that nobody follows, in a fleet of this many live workers (P15). A longer time saves
+/// messages and database rows, but a host that fails takes that much of its steps' output with it.
+///
+/// Each time is a multiple of the shorter ones, so that a worker's attempts with different times still share messages.
+pub fn gather_ms(workers: usize) -> u64 {
+    match workers {
+        0..=600 => 2_000,
+        601..=1200 => 4_000,
+        _ => 8_000,
+    }
+}
 
 /// A worker stops gathering an attempt's output once it has this much, which is worth a message of its own.
 pub const GATHER_BYTES_MAX: u64 = 16 * 1024;

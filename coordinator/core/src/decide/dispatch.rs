@@ -7,7 +7,7 @@ use longshore_protocol::capabilities::{Capabilities, Capability};
 use longshore_protocol::features::{Input, OutputFiles, ROW_VARIABLE, Row, Split};
 use longshore_protocol::fit::MadeWith;
 use longshore_protocol::job::{Base, Handover, Job, StepSpec};
-use longshore_protocol::output::GATHER_MS;
+use longshore_protocol::output::gather_ms;
 use longshore_protocol::{RunId, Shard, WorkerId};
 
 use super::control::control_of;
@@ -75,7 +75,7 @@ impl Core {
             needs: needs.without(Capabilities::of_second_queue()),
             images: run.image_rules(index),
             control: control_of(run, index).map(Box::new),
-            gather_ms: GATHER_MS,
+            gather_ms: gather_ms(self.fleet.live_workers),
             dispatched_at_ms: now,
         });
         let cache = self.who_has_cache(run, index);

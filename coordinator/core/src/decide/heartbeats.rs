@@ -117,6 +117,7 @@ impl Core {
         let deadline = u64::from(self.config.accept_deadline_ticks);
         let alive: Vec<WorkerId> =
             self.state.workers.iter().filter(|(_, worker)| worker.alive).map(|(id, _)| id.clone()).collect();
+        self.fleet.live_workers = alive.len();
         for worker in alive {
             let slots_free = self.fleet.slots_free(&worker);
             if self.fleet.silence(&worker) >= lease {

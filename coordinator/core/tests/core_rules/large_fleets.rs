@@ -1,4 +1,5 @@
-//! A placement compares only a sample of a large fleet's hosts, and still finds every free place.
+//! A placement compares only a sample of a large fleet's hosts, and still finds every free place. Output is gathered
+//! for longer.
 
 use std::collections::BTreeMap;
 
@@ -139,4 +140,18 @@ fn p24_late_answers_do_not_make_every_run_ask_every_host() {
     fleet.core.resolve("w077", runs[0], Some(image()));
     let repeated = orders(&fleet.core.ticks(8));
     assert_eq!(repeated.iter().filter(|order| *order == "w077: look").count(), RUNS - 1);
+}
+
+#[test]
+fn p15_the_workers_of_a_large_fleet_gather_output_for_longer() {
+    let mut core = TestCore::without_replay();
+    for (joining, gather_ms) in [(0..600, 2_000), (600..601, 4_000)] {
+        for number in joining {
+            let host: &'static str = format!("w{number:03}").leak();
+            core.join(host, host, 1);
+        }
+        core.ticks(1);
+        let (_, decision) = core.submit(vec![step("s")]);
+        assert_eq!(decision.jobs()[0].1.gather_ms, gather_ms);
+    }
 }

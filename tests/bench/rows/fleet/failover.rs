@@ -6,7 +6,8 @@ use longshore_protocol::heartbeat::SNAPSHOTS_MAX;
 
 use super::Load;
 use super::submit::start_steps;
-use crate::cluster::{Cluster, Shape};
+use crate::client;
+use crate::cluster::{Cluster, LOOK_EVERY, PATIENCE, Shape};
 use crate::failure::{Failure, Result};
 use crate::figure::{Figure, Goal};
 use crate::options::Side;
@@ -57,6 +58,14 @@ impl Load for Failover {
             goal: Goal::Shown,
             limit: None,
         },
+        Figure {
+            name: "fleet-failover-log",
+            title: "from that kill until the step's log is complete, and its worker knows that",
+            unit: "s",
+            baseline: BASELINE,
+            goal: Goal::Shown,
+            limit: None,
+        },
     ];
 
     fn shape(_: &Testbed, side: Side) -> Result<Shape> {
@@ -76,8 +85,15 @@ impl Load for Failover {
         let (killed, counts) = (Instant::now(), cluster.postgres.counts());
         cluster.pair.kill(leader).await;
         cluster.workers.end_one_step();
-        cluster.until_settled(1).await?;
+        let standby = format!("http://{}", cluster.pair.address_of(1 - leader));
+        client::until("the standby settles a step", LOOK_EVERY, PATIENCE, async || {
+            let passed = cluster.metrics_of(&standby).await?.sum("longshore_steps_total{outcome=\"passed\"}");
+            Ok((passed >= 1.0).then_some(()))
+        })
+        .await?;
         let (seconds, statements) = (killed.elapsed().as_secs_f64(), (cluster.postgres.counts() - counts).statements);
+        cluster.until_settled(1).await?;
+        let log_seconds = killed.elapsed().as_secs_f64();
         cluster.pair.successor_of(leader).await;
         cluster.account("the fail-over", &began).await?;
 
@@ -96,14 +112,14 @@ impl Load for Failover {
         if abandoned > 0 && lost < 1.0 && cluster.side == Side::Ours {
             return Err(Failure::new(format!("{abandoned} attempts were taken from workers that were not lost")));
         }
-        Ok(vec![seconds, 100.0 - 100.0 * lost / cluster.workers.count() as f64, statements])
+        Ok(vec![seconds, 100.0 - 100.0 * lost / cluster.workers.count() as f64, statements, log_seconds])
     }
 
     fn method(_: &Testbed) -> String {
         format!(
             "Each step prints a line when it starts, and another every {} s. One step ends right after the leader got \
-             SIGKILL, and the time runs until its worker gets `settled`. The new leader is then watched for {WATCHED:?}, \
-             with a lease of {LEASE_SECS} s.",
+             SIGKILL, and the time runs until the standby's metrics count it as passed. Once its worker has got \
+             `settled`, the new leader is watched for {WATCHED:?}, with a lease of {LEASE_SECS} s.",
             SCRIPT.every_ms / 1000
         )
     }

@@ -39,7 +39,7 @@ impl Load for Output {
             Goal::Shown,
         ),
         figure("fleet-lines-whole", "lines of those steps that are stored", "%", Goal::AtLeast(100.0)),
-        // Workers hold output for 2 s, which alone makes a backlog of 1 s.
+        // Workers hold output for 4 s, which alone makes a backlog of 2 s.
         figure(
             "fleet-lines-backlog",
             "the largest backlog of lines, as the time in which they were printed",
