@@ -152,6 +152,6 @@ fn p15_the_workers_of_a_large_fleet_gather_output_for_longer() {
         }
         core.ticks(1);
         let (_, decision) = core.submit(vec![step("s")]);
-        assert_eq!(decision.jobs()[0].1.gather_ms, gather_ms);
+        assert_eq!(decision.first_job().gather_ms, gather_ms);
     }
 }

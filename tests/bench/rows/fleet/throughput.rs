@@ -41,7 +41,11 @@ impl Load for Steps {
             unit: "",
             baseline: BASELINE,
             goal: Goal::AtMost(0.5),
-            limit: None,
+            limit: Some(
+                "Statements grow with time and not with steps: 44 a second for the idle fleet, mostly to read the \
+                 policy when a worker renews its pass, and about 100 for the writer's batches. So the goal holds from \
+                 about 300 steps a second on, which two shared cores do not always reach.",
+            ),
         },
     ];
 
