@@ -138,6 +138,8 @@ impl GithubLimits {
         Ok(Config {
             slots: SLOTS,
             memory_bytes: Some(MEMORY_BYTES),
+            // RabbitMQ refuses a worker that declares the queue of heartbeats with another lease.
+            lease: Duration::from_secs(LEASE_SECS.into()),
             heartbeat: config.heartbeat / SPEED,
             relay: Some(Relay { url: fleet.url(""), token: None }),
             ..config
