@@ -40,7 +40,10 @@ impl Load for Failover {
             unit: "s",
             baseline: BASELINE,
             goal: Goal::AtMost(10.0),
-            limit: None,
+            limit: Some(
+                "The standby waits 3 s for the epoch to lapse, and then replays the journal of every open step. That \
+                 takes about 5 s of processor time here, on cores that RabbitMQ and the workers also use.",
+            ),
         },
         Figure {
             name: "fleet-failover-workers",
