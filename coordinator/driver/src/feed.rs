@@ -66,7 +66,7 @@ impl<K: Eq + Hash> Subscribers<K> {
     }
 }
 
-/// The kind of stored change that a queue's [consumer](crate::queue::Consumer) subscribes to.
+/// A kind of stored change that somebody subscribes to, such as a queue's [consumer](crate::queue::Consumer).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Subject {
     /// Any repository that is added, changed or removed.
@@ -77,6 +77,8 @@ pub enum Subject {
     Events(String),
     /// New commit statuses for the repository with this id.
     Statuses(String),
+    /// The operator's policy.
+    Policy,
 }
 
 /// The beginning of a line that has not ended.
@@ -114,18 +116,19 @@ impl Feed {
     }
 
     /// Subscribes to saved documents. Call this before reading the store, so that no change is missed.
-    pub(crate) fn subscribe_documents(&self, subject: Subject) -> watch::Receiver<()> {
+    pub fn subscribe_documents(&self, subject: Subject) -> watch::Receiver<()> {
         let mut all = self.documents.lock();
         all.retain(|_, sender| !sender.is_closed());
         all.entry(subject).or_insert_with(|| watch::Sender::new(())).subscribe()
     }
 
-    /// Wakes the consumers that have new work because of these changes.
+    /// Wakes the subscribers that these changes concern.
     pub(crate) fn documents_saved(&self, changes: &DocumentChanges) {
         for ((kind, id), document) in changes {
             let owner = || id.split('/').next().unwrap_or_default().to_owned();
             let subject = match (kind, document) {
                 (Kind::Repository, _) => Subject::Repositories,
+                (Kind::Policy, _) => Subject::Policy,
                 (Kind::DueDelivery, Some(_)) => Subject::Deliveries(owner()),
                 (Kind::ForgeDelivery | Kind::DueTrigger, Some(_)) => Subject::Events(owner()),
                 (Kind::DueStatus, Some(_)) => Subject::Statuses(owner()),

@@ -36,6 +36,12 @@ impl LeaderLease {
         self.0.send_replace(LastTerm { epoch: Some(epoch), renewed: None });
     }
 
+    /// The epoch of the last term, as long as no other coordinator can have taken over.
+    pub fn valid_epoch(&self) -> Option<Epoch> {
+        let term = *self.0.borrow();
+        term.epoch.filter(|_| term.is_valid())
+    }
+
     /// Whether another coordinator has taken over. If the lease has expired, this reads the store instead of waiting
     /// for a renewal, so that slow transactions do not delay the caller.
     pub async fn has_successor(&self, store: &dyn Store) -> Result<bool, StoreError> {
@@ -78,6 +84,9 @@ mod tests {
 
         lease.begin(Epoch(2));
         assert!(!is_valid());
+        assert_eq!(lease.valid_epoch(), None);
+        lease.renew(ClockReading::now());
+        assert_eq!(lease.valid_epoch(), Some(Epoch(2)));
     }
 
     #[tokio::test]

@@ -1,12 +1,14 @@
 //! Stores the operator's policy, and checks pipelines against it.
 
 use longshore_core::journal::Entry;
+use longshore_driver::feed::Subject;
 use longshore_pipeline::{Pipeline, StepBreach, breaches, parse_policy};
-use longshore_protocol::RunId;
 use longshore_protocol::policy::{FORK_TENANTS, Policy};
-use longshore_protocol::process::blocking;
+use longshore_protocol::process::{blocking, watch};
+use longshore_protocol::{Epoch, RunId};
 use longshore_storage::store::documents::{Collection, Kind};
 use longshore_wire::audit::Action;
+use parking_lot::Mutex;
 
 use crate::caller::Caller;
 use crate::error::ServiceError;
@@ -25,9 +27,45 @@ impl Collection for CurrentPolicy {
     }
 }
 
+/// The leader's copy of the policy. Every worker asks for the policy twice a minute, and every submission needs it.
+///
+/// During a term, only the leader's own writer changes the store, and it announces each change before it replies. So the
+/// copy is as new as the stored policy until that announcement, or until the term may have ended.
+#[derive(Default)]
+pub(crate) struct PolicyCopy(Mutex<Option<ReadPolicy>>);
+
+struct ReadPolicy {
+    policy: Policy,
+    epoch: Epoch,
+    /// This subscription began before the policy was read.
+    changes: watch::Receiver<()>,
+}
+
+impl PolicyCopy {
+    fn current_in(&self, epoch: Epoch) -> Option<Policy> {
+        let copy = self.0.lock();
+        let is_current = |read: &&ReadPolicy| read.epoch == epoch && matches!(read.changes.has_changed(), Ok(false));
+        copy.as_ref().filter(is_current).map(|read| read.policy.clone())
+    }
+}
+
 impl Service {
     /// The current policy, or the default policy if none was set.
     pub async fn policy(&self) -> Result<Policy, ServiceError> {
+        let leader = self.live.as_ref().filter(|live| *live.leading.borrow());
+        let Some((live, epoch)) = leader.and_then(|live| Some((live, live.leader_lease.valid_epoch()?))) else {
+            return self.stored_policy().await;
+        };
+        if let Some(policy) = self.policy_copy.current_in(epoch) {
+            return Ok(policy);
+        }
+        let changes = live.feed.subscribe_documents(Subject::Policy);
+        let policy = self.stored_policy().await?;
+        *self.policy_copy.0.lock() = Some(ReadPolicy { policy: policy.clone(), epoch, changes });
+        Ok(policy)
+    }
+
+    async fn stored_policy(&self) -> Result<Policy, ServiceError> {
         Ok(self.store.get::<CurrentPolicy>(()).await?.unwrap_or_default())
     }
 

@@ -20,6 +20,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use crate::error::ServiceError;
+use crate::policy::PolicyCopy;
 use crate::queue::RecentQueue;
 
 /// How many pipeline files are planned at once. Each needs a CPU core, and disk space for its unpacked archive and
@@ -53,6 +54,7 @@ pub struct Service {
     /// Limits how many pipeline files are planned at once.
     pub(crate) planning: Arc<Semaphore>,
     pub(crate) recent_queue: RecentQueue,
+    pub(crate) policy_copy: PolicyCopy,
     /// The connection to the driver. It is `None` when the service only reads the database file of a past run.
     pub live: Option<Live>,
 }
@@ -99,6 +101,7 @@ impl Service {
             excerpts: Arc::default(),
             planning: Arc::new(Semaphore::new(PLANNING_MAX)),
             recent_queue: RecentQueue::default(),
+            policy_copy: PolicyCopy::default(),
             live: None,
         }
     }

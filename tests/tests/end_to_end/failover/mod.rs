@@ -84,6 +84,38 @@ async fn a_standby_does_not_wait_for_the_cleanup_of_a_frozen_leader() {
     pair.kill(leader).await;
 }
 
+#[tokio::test]
+async fn p21_a_leader_never_answers_with_a_policy_that_was_replaced() {
+    let mut pair = CoordinatorPair::start().await;
+    let first = pair.leader().await;
+    let second = 1 - first;
+    pair.until_standby(second).await;
+    let http = longshore_protocol::http::plain().no_proxy().build().expect("no TLS to set up");
+    let urls = [0, 1].map(|index| format!("http://{}/v1/policy", pair.address_of(index)));
+    let set_pool = async |at: usize, pool: &str| {
+        let answer = http.put(&urls[at]).body(format!("pools: {{{pool}: {{}}}}")).send().await;
+        assert_eq!(answer.expect("it answers").status(), 200);
+    };
+    let pools = async |at: usize| {
+        let answer = http.get(&urls[at]).send().await.expect("it answers");
+        let policy: serde_json::Value = answer.json().await.expect("JSON");
+        policy["pools"].as_object().unwrap_or_else(|| panic!("{policy}")).keys().cloned().collect::<Vec<_>>()
+    };
+
+    for (at, pool) in [(first, "direct"), (second, "forwarded")] {
+        set_pool(at, pool).await;
+        assert_eq!([pools(first).await, pools(second).await], [[pool], [pool]]);
+    }
+    pair.signal(first, "STOP").await;
+    pair.successor_of(first).await;
+    set_pool(second, "successor").await;
+    pair.signal(first, "CONT").await;
+    assert_eq!(pools(first).await, ["successor"], "right after the freeze");
+    pair.kill(second).await;
+    pair.successor_of(second).await;
+    assert_eq!(pools(first).await, ["successor"], "in its next term");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: waits for a new leader"]
 async fn p21_a_coordinator_leads_again_after_the_database_was_killed_and_restarted() {
