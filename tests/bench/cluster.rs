@@ -132,7 +132,11 @@ impl Cluster {
         let mut last = 0.0;
         let what = format!("{name} is {least}");
         let reached = client::until(&what, LOOK_EVERY, PATIENCE, async || {
-            last = self.metrics().await?.sum(name);
+            // Like a load balancer, the proxy drops its connections if a busy leader misses a few probes.
+            match self.metrics().await {
+                Ok(metrics) => last = metrics.sum(name),
+                Err(failure) => eprintln!("  {}: cannot read the metrics: {failure}", self.side),
+            }
             Ok((last >= least).then_some(()))
         });
         reached.await.map_err(|failure| failure.during(&format!("at {last}")))
