@@ -27,6 +27,7 @@ pub(crate) async fn send_ticks(shared: Shared, epoch: Epoch, mut returned: watch
         number += 1;
         let body = wire::encode(&HeartbeatMessage::Tick { epoch, number });
         let sent = Instant::now();
+        // Unlike a heartbeat, a tick is persistent, because a lost one stops the clock for a whole lease.
         // Retry with the same tick number, so that the tick counts only once if the broker delivers both copies.
         while let Err(error) = broker.publish(vec![Outgoing::new(to.clone(), body.clone())]).await {
             tracing::debug!(%error, number, "the broker did not confirm a tick of the lease clock");

@@ -1,7 +1,7 @@
 //! Finds the deliveries of a channel that one `basic.ack` can cover.
 //!
 //! An ack with the flag `multiple` covers every earlier delivery of its channel. A quorum queue writes each ack to its
-//! log, so one such ack costs RabbitMQ far less than one for each message.
+//! log, so one such ack saves RabbitMQ an entry for each further message.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,8 @@ enum State {
     Held,
     /// The ack of another delivery may cover this one.
     Finished,
-    /// Its ack is being sent. No other ack may cover it, because RabbitMQ closes the channel if a tag is acked twice.
+    /// The delivery's ack is being sent. No other ack may cover the delivery, because RabbitMQ closes the channel if a
+    /// tag is acked twice.
     Acking,
 }
 
