@@ -100,7 +100,8 @@ macro_rules! ordered_as_number {
         impl Ord for $id {
             #[inline]
             fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-                self.0.as_u128().cmp(&other.0.as_u128())
+                // `Uuid::as_u128` would be a call, because it is not marked for inlining.
+                u128::from_be_bytes(*self.0.as_bytes()).cmp(&u128::from_be_bytes(*other.0.as_bytes()))
             }
         }
 

@@ -43,12 +43,18 @@ pub(crate) struct Outbox {
 }
 
 pub(crate) async fn recover(shared: &Shared) -> Result<Recovered, TermError> {
+    let store = &shared.store;
+    let rest = async {
+        let webhooks = store.list::<Webhooks>("").await?;
+        Ok::<_, StoreError>((store.counters().await?, read_outbox(shared).await?, store.open_logs().await?, webhooks))
+    };
+    let (journal, (counters, outbox, logs, webhooks)) = tokio::try_join!(store.entries_to_replay(), rest)?;
     let mut core = Core::new(shared.core.clone());
     let mut newest = 0;
     let mut runs = BTreeSet::new();
     let mut rows = OpenRows::default();
     let mut usage = TenantUsage::default();
-    for JournalRow { seq, at_ms: at, entry } in shared.store.entries_to_replay().await? {
+    for JournalRow { seq, at_ms: at, entry } in journal {
         core.replay(&entry, at).map_err(|illegal| TermError::Replay(illegal.to_string()))?;
         newest = at;
         runs.extend(entry.run());
@@ -57,11 +63,8 @@ pub(crate) async fn recover(shared: &Shared) -> Result<Recovered, TermError> {
         // Yield now and then, because the replay never waits and other tasks share this thread.
         tokio::task::consume_budget().await;
     }
-    let counters = shared.store.counters().await?;
-    let outbox = read_outbox(shared).await?;
-    let logs = OpenLogs::recovered(shared.store.open_logs().await?);
+    let logs = OpenLogs::recovered(logs);
     let open_steps = open_steps(&core, runs);
-    let webhooks = shared.store.list::<Webhooks>("").await?;
     Ok(Recovered { core, newest, counters, outbox, logs, open_steps, rows, usage, webhooks })
 }
 

@@ -344,7 +344,7 @@ impl Core {
             // check.
             self.changed.insert((key.run, member_of(self.state.runs[&key.run].rows.row_index(key.step))));
         }
-        self.update_slots(worker);
+        self.outdated_slots.insert(worker.clone());
         if let Some(queue) = self.state.attempt(key).queue.clone() {
             self.queue_changed(&queue);
         }
@@ -355,7 +355,7 @@ impl Core {
         if let Some(owner) = self.is_live_sandbox(key).then(|| self.state.attempt(key).owner.clone()).flatten() {
             // P34: a started sandbox holds no slot, so its tenant is no longer charged slot-time.
             self.shares.ended(key.run, key.step, at);
-            self.update_slots(&owner);
+            self.outdated_slots.insert(owner);
         }
         self.shown(key.run, key.step)
     }
@@ -389,7 +389,7 @@ impl Core {
             self.queue_changed(&queue);
         }
         if let Some(owner) = owner {
-            self.update_slots(&owner);
+            self.outdated_slots.insert(owner);
             self.row_ended_at.extend(is_of_row(key.step).then_some((key.run, at)));
         }
         self.changed.insert((key.run, key.step));

@@ -236,7 +236,7 @@ impl Core {
                 self.ready.mark_pool_changed(pool);
                 self.stop_yielding(pool);
             }
-            JobQueue::Worker(worker) => self.update_slots(worker),
+            JobQueue::Worker(worker) => _ = self.outdated_slots.insert(worker.clone()),
         }
     }
 
@@ -268,6 +268,13 @@ impl Core {
             && !self.state.step(id, index).runs_detached()
         {
             self.groups.leave(&name, &group_member);
+        }
+    }
+
+    /// Recomputes the slots of the workers whose attempts or jobs have changed.
+    pub(super) fn update_outdated_slots(&mut self) {
+        while let Some(worker) = self.outdated_slots.pop_first() {
+            self.update_slots(&worker);
         }
     }
 

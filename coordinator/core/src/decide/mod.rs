@@ -111,6 +111,9 @@ pub struct Core {
     pub(super) groups: Groups,
     run_groups: RunGroups,
     pub(super) slots: Slots,
+    /// The workers whose attempts or jobs have changed since their slots were counted. INVARIANT: empty whenever the
+    /// core decides. A replay decides nothing, so it counts each worker's slots once, and not for each entry.
+    outdated_slots: BTreeSet<WorkerId>,
     loads: Loads,
     pub(super) reservations: Reservations,
     pub(super) demands: Demands,
@@ -248,6 +251,7 @@ impl Core {
     /// caller must either save its journal entries or stop. Effects must be published only after the entries are saved.
     pub fn apply(&mut self, input: &Input, now: Millis) -> Decision {
         let mut out = Decision::default();
+        self.update_outdated_slots();
         // Handle a clock jump before any timer sees the new time.
         if let Input::ClockJumped { by_ms } = input {
             self.on_clock_jump(*by_ms, now, &mut out);
@@ -311,6 +315,7 @@ impl Core {
     fn try_append(&mut self, entry: Entry, now: Millis, out: &mut Decision) -> Result<(), Illegal> {
         self.state.apply(&entry, now)?;
         let shown = self.update_derived(&entry, now);
+        self.update_outdated_slots();
         shown.note(out);
         out.entries.push(entry);
         Ok(())

@@ -69,7 +69,8 @@ pub fn workers_named_in<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> BTr
 
 /// Puts rows of the journal in order, without duplicates.
 pub fn in_order(mut rows: Vec<JournalRow>) -> Vec<JournalRow> {
-    rows.sort_by_key(|row| row.seq);
+    // Rows are large, and this sort moves each of them only once.
+    rows.sort_by_cached_key(|row| row.seq);
     rows.dedup_by_key(|row| row.seq);
     rows
 }

@@ -1,7 +1,10 @@
 //! The queries with which a new leader recovers its state.
 
+use futures_util::stream::TryChunksError;
+use futures_util::{StreamExt as _, TryStreamExt as _};
 use longshore_core::journal::{Entry, Millis};
 use longshore_protocol::RunId;
+use longshore_protocol::process::blocking;
 use longshore_protocol::topology::Address;
 
 use super::{Connection, SqlStore};
@@ -11,15 +14,31 @@ use crate::store::runs::RunState;
 use crate::store::workers::{WorkerEntries, in_order};
 use crate::store::{StoreError, count, from_json};
 
+/// How many journal entries a thread parses at a time, which takes some milliseconds.
+const PARSED_TOGETHER: usize = 2_000;
+
+/// How many threads parse the journal. More could not be kept busy by one connection.
+const PARSERS: usize = 4;
+
 impl SqlStore {
     pub(super) async fn entries_to_replay(&self) -> Result<Vec<JournalRow>, StoreError> {
         let query = "SELECT seq, at_ms, entry FROM journal WHERE run IN (SELECT run FROM runs WHERE NOT done)";
-        let mut rows = in_order(journal_rows(self.fetch_by_index(sqlx::query_as(query)).await?)?);
+        let mut rows = in_order(self.many_journal_rows(query).await?);
         let named = WorkerEntries { before: None, ..WorkerEntries::needed_by(&rows) };
         let others = &self.recent_workers().await? - &named.workers;
         rows.extend(self.entries_of_workers(&named).await?);
         rows.extend(self.entries_of_workers(&WorkerEntries::current(others)).await?);
         Ok(in_order(rows))
+    }
+
+    /// Parses the rows on other threads while more arrive. The journal of 50,000 open steps takes a second to parse.
+    async fn many_journal_rows(&self, query: &'static str) -> Result<Vec<JournalRow>, StoreError> {
+        let mut reading = self.reading_by_index().await?;
+        let texts = sqlx::query_as::<_, (i64, i64, String)>(query).fetch(&mut *reading).try_chunks(PARSED_TOGETHER);
+        let parts = texts.map_err(|TryChunksError(_, error)| StoreError::from(error)).map_ok(parse).boxed();
+        let rows = parts.try_buffered(PARSERS).try_concat().await?;
+        reading.commit().await?;
+        Ok(rows)
     }
 
     pub(super) async fn entries_to_recall(&self, run: RunId) -> Result<Vec<(Millis, Entry)>, StoreError> {
@@ -90,6 +109,10 @@ async fn journal_of(from: &mut Connection, run: RunId) -> Result<Vec<JournalRow>
 }
 
 /// Parses rows with the columns `seq`, `at_ms` and `entry`.
+async fn parse(rows: Vec<(i64, i64, String)>) -> Result<Vec<JournalRow>, StoreError> {
+    blocking(move || journal_rows(rows)).await
+}
+
 pub(super) fn journal_rows(rows: Vec<(i64, i64, String)>) -> Result<Vec<JournalRow>, StoreError> {
     let row = |(seq, at_ms, entry): (i64, i64, String)| {
         Ok(JournalRow { seq: count(seq), at_ms: count(at_ms), entry: from_json("a journal entry", &entry)? })
