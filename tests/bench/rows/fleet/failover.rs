@@ -41,8 +41,8 @@ impl Load for Failover {
             baseline: BASELINE,
             goal: Goal::AtMost(10.0),
             limit: Some(
-                "The standby waits 3 s for the epoch to lapse, and then replays the journal of every open step. It \
-                 uses about 5 s of processor time until the first result, on cores that RabbitMQ and the workers share.",
+                "The standby waits 3 s for the epoch to lapse, and then replays the journal of every open step, on \
+                 cores that it shares with RabbitMQ, Postgres and the workers",
             ),
         },
         Figure {

@@ -42,9 +42,8 @@ impl Load for Steps {
             baseline: BASELINE,
             goal: Goal::AtMost(0.5),
             limit: Some(
-                "Statements grow with time and not with steps: 44 a second for the idle fleet, mostly to read the \
-                 policy when a worker renews its pass, and about 100 for the writer's batches. So the goal holds from \
-                 about 300 steps a second on, which two shared cores do not always reach.",
+                "The writer runs about 100 statements a second, however many steps its batches have. So the goal holds \
+                 from about 200 steps a second on, which two shared cores do not always reach",
             ),
         },
     ];
