@@ -28,7 +28,7 @@ pub(crate) struct Fleet {
     /// The number of ticks (the coordinator's once-a-second messages to itself) that came back through the broker since
     /// this coordinator became the leader. All times in this module are measured in these ticks.
     pub(crate) tick: u64,
-    /// How many workers were alive at the last tick.
+    /// How many workers were alive at the last tick, or when the term began.
     pub(crate) live_workers: usize,
     /// The status of each worker. INVARIANT: there is one entry for each worker in the journal's state.
     pub(crate) workers: BTreeMap<WorkerId, WorkerStatus>,

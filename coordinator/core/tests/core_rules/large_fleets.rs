@@ -154,4 +154,6 @@ fn p15_the_workers_of_a_large_fleet_gather_output_for_longer() {
         let (_, decision) = core.submit(vec![step("s")]);
         assert_eq!(decision.first_job().gather_ms, gather_ms);
     }
+    core.restart();
+    assert_eq!(core.submit(vec![step("s")]).1.first_job().gather_ms, 4_000, "before a new leader's first tick");
 }
