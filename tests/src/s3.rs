@@ -56,12 +56,25 @@ impl S3Server {
 
     /// Makes a fleet keep its blobs below this prefix. Its coordinator reaches the server at `address`.
     pub fn serve(fleet: FleetBuilder, prefix: &str, address: &str) -> FleetBuilder {
-        fleet
-            .coordinator_args(&["--blobs", &format!("s3://{BUCKET}/{prefix}")])
-            .env("AWS_ENDPOINT", &format!("http://{address}"))
-            .env("AWS_REGION", REGION)
-            .env("AWS_ACCESS_KEY_ID", KEY_ID)
-            .env("AWS_SECRET_ACCESS_KEY", SECRET_KEY)
+        let fleet = fleet.coordinator_args(&["--blobs", &Self::location(prefix)]);
+        Self::env(address).iter().fold(fleet, |fleet, (name, value)| fleet.env(name, value))
+    }
+
+    /// The value of `--blobs` for this prefix.
+    pub fn location(prefix: &str) -> String {
+        format!("s3://{BUCKET}/{prefix}")
+    }
+
+    /// The environment of a coordinator that reaches the server at `address`.
+    pub fn env(address: &str) -> Vec<(String, String)> {
+        let endpoint = format!("http://{address}");
+        let variables = [
+            ("AWS_ENDPOINT", endpoint.as_str()),
+            ("AWS_REGION", REGION),
+            ("AWS_ACCESS_KEY_ID", KEY_ID),
+            ("AWS_SECRET_ACCESS_KEY", SECRET_KEY),
+        ];
+        variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
     }
 
     /// Sends a signed request for a path or query of the bucket, which must succeed. Returns the response's body.

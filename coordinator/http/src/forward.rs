@@ -29,8 +29,9 @@ pub async fn forward(State(forwarder): State<Option<Forwarder>>, request: Reques
     let service = &forwarder.service;
     let needs_leader = match request.uri().path() {
         "/v1/workers" | "/v1/queue" | "/v1/capabilities" | "/v1/snapshots" | "/queue" | "/signed-in" => true,
-        // With `--strict-workers`, forward downloads, because only the leader knows which blobs a worker is allowed to
+        // With `--strict-workers`, only the leader knows whether a worker may begin an upload, and which blobs it may
         // read.
+        "/v1/blobs/uploads" => service.strict_workers,
         path if path.starts_with("/v1/blobs/") => service.strict_workers && request.method() == Method::GET,
         // Forward these pages of the web UI, because only the leader knows a step's position in the queue, and the
         // names of the workers' hosts.

@@ -1,9 +1,13 @@
 //! What the holder of a worker's token can do with signed addresses, and what it cannot.
 
-use longshore_protocol::BlobHash;
 use longshore_protocol::bucket::{SignedAddress, UploadRequest, UploadState, UploadedParts};
+use longshore_protocol::pass::{PASS_HEADER, PassAnswer, PassRequest};
+use longshore_protocol::secret::PrivateKey;
+use longshore_protocol::{BlobHash, PoolName};
 use longshore_tests::Fleet;
 use longshore_tests::api::body_of;
+use longshore_tests::pair::{CoordinatorPair, PairSettings};
+use longshore_tests::postgres::Database;
 use longshore_tests::s3::S3Server;
 use reqwest::{Client, Method, RequestBuilder, StatusCode};
 use serde::de::DeserializeOwned;
@@ -193,6 +197,31 @@ async fn p33_strict_workers_get_no_address_without_a_pass() {
     assert!(refusal.is_client_error());
     assert_eq!(status(world.request(WORKER, Method::GET, &format!("{path}/address"))).await, refusal);
     assert_eq!(status(world.begin_as(WORKER, 1, None)).await, refusal);
+}
+
+#[tokio::test]
+#[ignore = "long: starts an S3 server"]
+async fn p33_through_a_standby_too_a_strict_worker_without_an_attempt_cannot_begin_an_upload() {
+    let s3 = S3Server::start().await;
+    let args = ["--blobs", &S3Server::location("fleet"), "--token", WORKER, "--strict-workers"];
+    let settings = PairSettings {
+        args: args.map(str::to_owned).into(),
+        env: S3Server::env(s3.address()),
+        ..PairSettings::default()
+    };
+    let pair = CoordinatorPair::start_with(Database::create().await, tempfile::tempdir().unwrap(), settings).await;
+    let standby = 1 - pair.leader().await;
+    pair.until_standby(standby).await;
+    let http = longshore_protocol::http::plain().no_proxy().build().unwrap();
+    let post = |path: &str| http.post(format!("http://{}/v1/{path}", pair.address_of(standby))).bearer_auth(WORKER);
+
+    let key = PrivateKey::random();
+    let request = PassRequest { key: key.public(), pool: PoolName::default() };
+    let answer: PassAnswer = json(post("workers/idle/pass").json(&request)).await;
+    let pass: String = key.open(&answer.pass.unwrap()).unwrap();
+    let upload = UploadRequest { blob: hash(), bytes: 1, made_by: None };
+    let begun: UploadState = json(post("blobs/uploads").header(PASS_HEADER, pass).json(&upload)).await;
+    assert_eq!(begun, UploadState::Declined);
 }
 
 #[tokio::test]
