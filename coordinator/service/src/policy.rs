@@ -29,8 +29,8 @@ impl Collection for CurrentPolicy {
 
 /// The leader's copy of the policy. Every worker asks for the policy twice a minute, and every submission needs it.
 ///
-/// During a term, only the leader's own writer changes the store, and it announces each change before it replies. So the
-/// copy is as new as the stored policy until that announcement, or until the term may have ended.
+/// During a term, only the leader's own writer changes the store. It announces a change before it replies, which makes
+/// the copy outdated. So no request that begins after that reply gets the old policy.
 #[derive(Default)]
 pub(crate) struct PolicyCopy(Mutex<Option<ReadPolicy>>);
 

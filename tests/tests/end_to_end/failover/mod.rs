@@ -109,10 +109,13 @@ async fn p21_a_leader_never_answers_with_a_policy_that_was_replaced() {
     pair.signal(first, "STOP").await;
     pair.successor_of(first).await;
     set_pool(second, "successor").await;
-    pair.signal(first, "CONT").await;
-    assert_eq!(pools(first).await, ["successor"], "right after the freeze");
+    let (after_freeze, ()) = tokio::join!(pools(first), pair.signal(first, "CONT"));
+    assert_eq!(after_freeze, ["successor"]);
     pair.kill(second).await;
     pair.successor_of(second).await;
+    // The writer answers this request, so the new term's first transaction is saved.
+    let queue = http.get(urls[first].replace("policy", "queue")).send().await;
+    assert_eq!(queue.expect("it answers").status(), 200);
     assert_eq!(pools(first).await, ["successor"], "in its next term");
 }
 

@@ -108,11 +108,11 @@ async fn journal_of(from: &mut Connection, run: RunId) -> Result<Vec<JournalRow>
     journal_rows(query.bind(run.to_string()).fetch_all(from).await?)
 }
 
-/// Parses rows with the columns `seq`, `at_ms` and `entry`.
 async fn parse(rows: Vec<(i64, i64, String)>) -> Result<Vec<JournalRow>, StoreError> {
     blocking(move || journal_rows(rows)).await
 }
 
+/// Parses rows with the columns `seq`, `at_ms` and `entry`.
 pub(super) fn journal_rows(rows: Vec<(i64, i64, String)>) -> Result<Vec<JournalRow>, StoreError> {
     let row = |(seq, at_ms, entry): (i64, i64, String)| {
         Ok(JournalRow { seq: count(seq), at_ms: count(at_ms), entry: from_json("a journal entry", &entry)? })
