@@ -9,7 +9,7 @@ use longshore_service::runs::find::FoundRun;
 use longshore_service::{Service, ServiceError};
 use tokio::time::{Instant, timeout_at};
 
-use super::log_stream::find_log;
+use super::named_log::find_log;
 
 /// How long a request waits for the last lines. They normally follow the result within milliseconds, but after a crash
 /// they can take until the worker's lease ends.

@@ -20,7 +20,7 @@ use longshore_wire::logs::{LogLines, LogMatches, LogOutline};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::log_stream::find_log;
+use super::named_log::find_log;
 
 /// The default and the maximum number of lines in a response.
 const LINES: usize = 200;

@@ -2,28 +2,25 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::time::Duration;
 
-use longshore_core::view::{AttemptView, Missing, RebuildView, StepPhase, StepView};
+use longshore_core::view::{Missing, StepPhase};
 use longshore_driver::feed::{Feed, Partial};
 use longshore_pipeline::RowId;
 use longshore_protocol::output::Stream;
-use longshore_protocol::{Attempt, ExecutionId, RunId, StepName};
+use longshore_protocol::{Attempt, ExecutionId, StepName};
 use longshore_service::runs::wake::Wake;
 use longshore_storage::logs::chunks::ChunkError;
 use longshore_storage::logs::reader::{LogReader, Position};
+use longshore_storage::store::Store;
 use longshore_storage::store::log_rows::Selection;
-use longshore_storage::store::{Store, StoreError};
 use longshore_wire::logs::event::PartialLine;
 use longshore_wire::logs::parts::LogPart;
 use tokio::time::Instant;
 
 use super::audience::{Audience, Audiences, Page};
 use super::late_ends::NOT_COMPLETE;
-use super::presence::Presence;
-
-/// A keep-alive is sent after the stream has been idle for this long.
-pub(super) const KEEP_ALIVE: Duration = Duration::from_secs(15);
+use super::named_log::find_log;
+use super::presence::{KEEP_ALIVE, Presence};
 
 /// An item of a log stream: either server-sent events or a [`LogPart`].
 pub(super) trait Item: Clone + Send + Sync {
@@ -103,33 +100,6 @@ impl Followed {
         };
         Ok(closed)
     }
-}
-
-/// The log of a step or rebuild.
-pub(super) struct NamedLog {
-    pub(super) execution: ExecutionId,
-    pub(super) phase: StepPhase,
-    pub(super) attempts: Vec<AttemptView>,
-    /// Whether the step runs once for each row of a data set. If so, each row has a log and the step itself has none.
-    pub(super) has_rows: bool,
-}
-
-/// Finds a log by name. The name is either a step's name, or a name such as `build~1` for a rebuild, which reruns a
-/// step to restore its lost files (P20).
-pub(super) async fn find_log(store: &dyn Store, run: RunId, name: &StepName) -> Result<Option<NamedLog>, StoreError> {
-    if let Some(view) = store.step(run, name).await? {
-        let StepView { execution, phase, attempts, rows, .. } = view;
-        return Ok(Some(NamedLog { execution, phase, attempts, has_rows: rows.is_some() }));
-    }
-    let Some((of, _)) = name.as_str().rsplit_once('~') else { return Ok(None) };
-    let Some(view) = store.step(run, &of.into()).await? else { return Ok(None) };
-    let rebuild = view.rebuilds.into_iter().find(|rebuild| rebuild.name == *name);
-    Ok(rebuild.map(|RebuildView { execution, phase, attempts, .. }| NamedLog {
-        execution,
-        phase,
-        attempts,
-        has_rows: false,
-    }))
 }
 
 /// Tracks the log lines that have no line break yet, and how much of each line was already sent to the client.

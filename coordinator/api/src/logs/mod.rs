@@ -6,6 +6,7 @@ mod late_ends;
 mod log_events;
 pub(crate) mod log_lines;
 mod log_stream;
+mod named_log;
 mod presence;
 
 use std::convert::Infallible;
@@ -37,7 +38,8 @@ use serde::Deserialize;
 
 use self::audience::Audiences;
 use self::log_events::Events;
-use self::log_stream::{Followed, LogStream, Partials, find_log};
+use self::log_stream::{Followed, LogStream, Partials};
+use self::named_log::find_log;
 use self::presence::Presence;
 use crate::events::last_event_id;
 

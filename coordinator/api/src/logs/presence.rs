@@ -1,6 +1,7 @@
 //! Makes the leader count a client as a follower of its logs, whichever coordinator serves the client (P15).
 
 use std::convert::Infallible;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::request::Parts;
@@ -16,7 +17,8 @@ use longshore_storage::store::log_rows::Selection;
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::log_stream::KEEP_ALIVE;
+/// A keep-alive is sent after a stream has been idle for this long.
+pub(super) const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
 /// Lasts as long as a client follows some logs.
 pub(super) struct Presence {
