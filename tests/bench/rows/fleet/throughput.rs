@@ -33,7 +33,11 @@ impl Load for Steps {
             unit: "steps/s",
             baseline: BASELINE,
             goal: Goal::RatioAtLeast(5.0),
-            limit: None,
+            limit: Some(
+                "The machine's two cores are the limit, and not the writer. A step is four messages in quorum queues, \
+                 so RabbitMQ and the simulated workers use 1.3 cores, of which 0.55 are for the idle fleet. The leader \
+                 uses 0.3 cores and Postgres 0.2",
+            ),
         },
         Figure {
             name: "fleet-step-statements",
