@@ -2,6 +2,7 @@
 
 mod store;
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use longshore_protocol::RunId;
@@ -28,6 +29,8 @@ const ROUNDS: u64 = 3;
 /// How often each page is requested. The median counts.
 const REQUESTS: usize = 21;
 
+const PAGES: usize = 11;
+
 const WAITING: &str = "{name: waits, steps: [{name: a, image: nothing, run: x}]}";
 
 /// A figure with a million kept runs. By default, its goal is at most 1.5 times what it is with ten thousand.
@@ -50,6 +53,8 @@ macro_rules! figure {
 pub(crate) struct LongHistory {
     testbed: Testbed,
     postgres: String,
+    /// The figures with few runs, which are measured together with the others.
+    baseline: Option<Vec<f64>>,
 }
 
 impl Row for LongHistory {
@@ -75,15 +80,21 @@ impl Row for LongHistory {
     const IS_LONG: bool = true;
 
     async fn set_up(testbed: &Testbed) -> Result<Self> {
-        Ok(Self { testbed: testbed.clone(), postgres: String::new() })
+        Ok(Self { testbed: testbed.clone(), postgres: String::new(), baseline: None })
     }
 
     async fn ours(&mut self) -> Result<Vec<f64>> {
-        self.measure(self.testbed.size(1_000_000, 30_000)).await
+        let [many, few] = Box::pin(self.measure()).await?;
+        self.baseline = Some(few);
+        Ok(many)
     }
 
     async fn baseline(&mut self) -> Result<Vec<f64>> {
-        self.measure(self.testbed.size(10_000, 3_000)).await
+        if let Some(few) = self.baseline.take() {
+            return Ok(few);
+        }
+        let [_, few] = Box::pin(self.measure()).await?;
+        Ok(few)
     }
 
     fn settings(&self) -> String {
@@ -91,7 +102,8 @@ impl Row for LongHistory {
             "A coordinator of 0.4.0 runs two pipelines, and SQL copies them over a year: nine sandboxes of one step for \
              each run of three steps. For each of the latter there is an output, and a worker that was lost. After the \
              migration, SQL also records all but {UNRECORDED} of the runs. A fail-over includes the 3 s after which \
-             an epoch lapses. {}",
+             an epoch lapses. Both fleets run at once on one Postgres server, and take turns at each fail-over and \
+             at each request for a page. {}",
             self.postgres
         )
     }
@@ -102,45 +114,95 @@ impl Row for LongHistory {
 }
 
 impl LongHistory {
-    async fn measure(&mut self, kept: u64) -> Result<Vec<f64>> {
-        let state = tempfile::tempdir_in(self.testbed.work_dir("history")?)?;
-        let history = History::generate(&self.testbed, state.path(), kept, ROUNDS * DELETED).await?;
-        self.postgres = history.postgres.describe();
+    /// Returns the figures with many runs and with few. The two fleets take turns, because a machine's speed can change
+    /// by a third in the minutes that it takes to fill a store.
+    async fn measure(&mut self) -> Result<[Vec<f64>; 2]> {
+        let (testbed, http) = (&self.testbed, client::http()?);
+        let dir = testbed.work_dir("history")?;
+        let mut fleets = [
+            Box::pin(Aged::start(testbed, &dir, testbed.size(1_000_000, 30_000))).await?,
+            Box::pin(Aged::start(testbed, &dir, testbed.size(10_000, 3_000))).await?,
+        ];
+        self.postgres = fleets[0].history.postgres.describe();
+        for round in 1..=ROUNDS {
+            for fleet in &mut fleets {
+                fleet.time_new_leader(&http, round).await?;
+            }
+        }
+        for page in 0..PAGES {
+            for _ in 0..REQUESTS {
+                for fleet in &mut fleets {
+                    fleet.time_page(&http, page).await?;
+                }
+            }
+        }
+        let [many, few] = fleets;
+        Ok([many.finish().await?, few.finish().await?])
+    }
+}
+
+/// A fleet with a history, and what was measured on it.
+struct Aged {
+    history: History,
+    pair: CoordinatorPair,
+    fleet: Fleet,
+    /// The rate at which the runs from before the migration were recorded.
+    recording: f64,
+    /// For each round, the times of the fail-over and of the cleanup, and the cleanup's statements.
+    rounds: [Vec<f64>; 3],
+    paths: [String; PAGES],
+    page_times: [Vec<f64>; PAGES],
+}
+
+impl Aged {
+    async fn start(testbed: &Testbed, dir: &Path, kept: u64) -> Result<Self> {
+        let state = tempfile::tempdir_in(dir)?;
+        let history = History::generate(testbed, state.path(), kept, ROUNDS * DELETED).await?;
         let args = ["--keep", "365d", "--keep-queues", "1000d"].map(str::to_owned).into();
-        let program = self.testbed.program(Side::Ours).to_owned();
+        let program = testbed.program(Side::Ours).to_owned();
         let settings = PairSettings { program, args, ..PairSettings::default() };
-        let mut pair = CoordinatorPair::start_with(history.postgres.remote.clone(), state, settings).await;
+        let pair = CoordinatorPair::start_with(history.postgres.remote.clone(), state, settings).await;
         let fleet = Fleet::new().coordinated_by(&pair).prepare();
         let http = client::http()?;
         let began = Instant::now();
         collect(&http, &fleet, 0).await?;
         let recording = UNRECORDED as f64 / began.elapsed().as_secs_f64();
+        let paths = paths(history.newest, history.middle().await?);
+        Ok(Self { history, pair, fleet, recording, rounds: Default::default(), paths, page_times: Default::default() })
+    }
 
-        let mut rounds: [Vec<f64>; 3] = Default::default();
-        for round in 1..=ROUNDS {
-            let failover = fail_over(&mut pair, &fleet).await?;
-            history.expire(round * DELETED).await?;
-            let before = history.postgres.counts();
-            let began = Instant::now();
-            collect(&http, &fleet, DELETED).await?;
-            let values = [failover, began.elapsed().as_secs_f64(), (history.postgres.counts() - before).statements];
-            rounds.iter_mut().zip(values).for_each(|(all, value)| all.push(value));
-        }
-        let mut pages = Vec::new();
-        for path in paths(history.newest, history.middle().await?) {
-            pages.push(time_of_page(&http, &fleet.url(&path)).await?);
-        }
-        let leader = pair.leader().await;
-        let memory = peak_mib(pair.process(leader).pid())?;
+    async fn time_new_leader(&mut self, http: &Client, round: u64) -> Result<()> {
+        let failover = fail_over(&mut self.pair, &self.fleet).await?;
+        self.history.expire(round * DELETED).await?;
+        let before = self.history.postgres.counts();
+        let began = Instant::now();
+        collect(http, &self.fleet, DELETED).await?;
+        let values = [failover, began.elapsed().as_secs_f64(), (self.history.postgres.counts() - before).statements];
+        self.rounds.iter_mut().zip(values).for_each(|(all, value)| all.push(value));
+        Ok(())
+    }
+
+    async fn time_page(&mut self, http: &Client, page: usize) -> Result<()> {
+        let began = Instant::now();
+        http.get(self.fleet.url(&self.paths[page])).send().await?.error_for_status()?.bytes().await?;
+        self.page_times[page].push(began.elapsed().as_secs_f64() * 1e3);
+        Ok(())
+    }
+
+    /// Stops the coordinators, and returns the figures.
+    async fn finish(mut self) -> Result<Vec<f64>> {
+        let leader = self.pair.leader().await;
+        let memory = peak_mib(self.pair.process(leader).pid())?;
         for index in 0..2 {
-            pair.kill(index).await;
+            self.pair.kill(index).await;
         }
-        Ok([history.migration_secs, recording, memory].into_iter().chain(rounds.map(median)).chain(pages).collect())
+        let medians = self.rounds.into_iter().chain(self.page_times).map(median);
+        Ok([self.history.migration_secs, self.recording, memory].into_iter().chain(medians).collect())
     }
 }
 
 /// The pages, in the order of their figures. The branch is one of the oldest that are kept.
-fn paths(newest: RunId, old: RunId) -> [String; 11] {
+fn paths(newest: RunId, old: RunId) -> [String; PAGES] {
     [
         "/".to_owned(),
         "/?name=build&state=failed".to_owned(),
@@ -178,16 +240,6 @@ async fn collect(http: &Client, fleet: &Fleet, runs: u64) -> Result<()> {
         return Ok(());
     }
     Err(Failure::new(format!("{} runs and {} blobs were deleted, not {runs} runs", garbage.runs.len(), garbage.blobs)))
-}
-
-async fn time_of_page(http: &Client, url: &str) -> Result<f64> {
-    let mut times = Vec::new();
-    for _ in 0..REQUESTS {
-        let began = Instant::now();
-        http.get(url).send().await?.error_for_status()?.bytes().await?;
-        times.push(began.elapsed().as_secs_f64() * 1e3);
-    }
-    Ok(median(times))
 }
 
 fn median(mut values: Vec<f64>) -> f64 {
