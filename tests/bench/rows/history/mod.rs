@@ -69,7 +69,13 @@ impl Row for LongHistory {
         figure!("list-failed", "time of the list of one pipeline's failed runs", "ms"),
         figure!("list-label", "time of the list of an old branch's runs", "ms"),
         figure!("search-id", "time of a search for the short id of an old run", "ms"),
-        figure!("search-branch", "time of a search for part of an old branch's name", "ms"),
+        Figure {
+            limit: Some(
+                "A large store needs the index of trigrams, whose lookup takes longer if many runs have some of the \
+                 text's trigrams, as most of these branches do",
+            ),
+            ..figure!("search-branch", "time of a search for part of an old branch's name", "ms")
+        },
         figure!("run", "time of a run's page", "ms"),
         figure!("trend", "time of the history of a pipeline", "ms"),
         figure!("step", "time of a step's page", "ms"),
