@@ -17,10 +17,10 @@ use crate::store::{StoreError, count, from_json, from_text, sql};
 const PROBED: u32 = 500;
 
 /// How many runs a search checks at a time. Every search for a rare text pays for one such window.
-const WINDOW: usize = 1000;
+const WINDOW: usize = 250;
 
 /// A search walks on while a window has this many matches. A rarer text is looked up in the index of texts.
-const MATCHES_MIN: usize = 5;
+const MATCHES_MIN: usize = 2;
 
 /// An index that has runs in the order of the list.
 #[derive(Clone, Copy)]
