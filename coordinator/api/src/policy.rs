@@ -11,8 +11,8 @@ use longshore_protocol::policy::Policy;
 use longshore_service::caller::Caller;
 use longshore_service::{Service, ServiceError};
 
-/// The size limit for a policy, which is enough for hundreds of pools. It is small because every submit reads the
-/// policy.
+/// The size limit for a policy, which is enough for hundreds of pools. It is small because each coordinator holds the
+/// policy in memory, and checks every submission against it.
 pub(crate) const BODY_BYTES_MAX: usize = 256 * 1024;
 
 pub(crate) async fn set(

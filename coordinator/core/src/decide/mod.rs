@@ -338,7 +338,7 @@ impl Core {
     fn lead(&mut self, epoch: Epoch, now: Millis) {
         self.epoch = epoch;
         self.await_lists();
-        self.fleet.live_workers = self.state.workers.values().filter(|worker| worker.alive).count();
+        self.fleet.live_workers = self.fleet.awaited_lists.len();
         for worker in self.state.workers.keys() {
             self.fleet.heard_now(worker);
         }

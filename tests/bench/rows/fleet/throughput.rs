@@ -46,8 +46,8 @@ impl Load for Steps {
             baseline: BASELINE,
             goal: Goal::AtMost(0.5),
             limit: Some(
-                "The writer runs about 100 statements a second, however many steps its batches have. So the goal holds \
-                 from about 200 steps a second on, which two shared cores do not always reach",
+                "The writer runs 100 to 140 statements a second, however many steps its batches have. So the goal holds \
+                 from 200 to 280 steps a second on, which two shared cores do not always reach",
             ),
         },
     ];

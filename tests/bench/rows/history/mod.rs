@@ -14,7 +14,7 @@ use reqwest::Client;
 use self::store::{History, UNRECORDED};
 use crate::client;
 use crate::failure::{Failure, Result};
-use crate::figure::{Figure, Goal};
+use crate::figure::{Figure, Goal, median};
 use crate::measure::Row;
 use crate::options::Side;
 use crate::proc::peak_mib;
@@ -27,7 +27,7 @@ const DELETED: u64 = 1000;
 const ROUNDS: u64 = 3;
 
 /// How often each page is requested. The median counts.
-const REQUESTS: usize = 21;
+const REQUESTS: usize = 101;
 
 const PAGES: usize = 11;
 
@@ -109,7 +109,7 @@ impl Row for LongHistory {
              each run of three steps. For each of the latter there is an output, and a worker that was lost. After the \
              migration, SQL also records all but {UNRECORDED} of the runs. A fail-over includes the 3 s after which \
              an epoch lapses. Both fleets run at once on one Postgres server, and take turns at each fail-over and \
-             at each request for a page. {}",
+             at each request for a page. A page's time is the median of {REQUESTS} requests. {}",
             self.postgres
         )
     }
@@ -135,8 +135,10 @@ impl LongHistory {
                 fleet.time_new_leader(&http, round).await?;
             }
         }
-        for page in 0..PAGES {
-            for _ in 0..REQUESTS {
+        // Spread each page's requests over the whole time. One after the other, those of a quick page would all fall into
+        // a fraction of a second, which a single background task can fill.
+        for _ in 0..REQUESTS {
+            for page in 0..PAGES {
                 for fleet in &mut fleets {
                     fleet.time_page(&http, page).await?;
                 }
@@ -246,9 +248,4 @@ async fn collect(http: &Client, fleet: &Fleet, runs: u64) -> Result<()> {
         return Ok(());
     }
     Err(Failure::new(format!("{} runs and {} blobs were deleted, not {runs} runs", garbage.runs.len(), garbage.blobs)))
-}
-
-fn median(mut values: Vec<f64>) -> f64 {
-    values.sort_by(f64::total_cmp);
-    values[values.len() / 2]
 }

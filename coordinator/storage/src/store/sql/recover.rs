@@ -17,13 +17,12 @@ use crate::store::{StoreError, count, from_json};
 /// How many journal entries a thread parses at a time, which takes some milliseconds.
 const PARSED_TOGETHER: usize = 2_000;
 
-/// How many threads parse the journal. More could not be kept busy by one connection.
+/// The most threads that parse the journal at once.
 const PARSERS: usize = 4;
 
 impl SqlStore {
     pub(super) async fn entries_to_replay(&self) -> Result<Vec<JournalRow>, StoreError> {
-        let query = "SELECT seq, at_ms, entry FROM journal WHERE run IN (SELECT run FROM runs WHERE NOT done)";
-        let mut rows = in_order(self.many_journal_rows(query).await?);
+        let mut rows = in_order(self.journal_of_open_runs().await?);
         let named = WorkerEntries { before: None, ..WorkerEntries::needed_by(&rows) };
         let others = &self.recent_workers().await? - &named.workers;
         rows.extend(self.entries_of_workers(&named).await?);
@@ -32,7 +31,8 @@ impl SqlStore {
     }
 
     /// Parses the rows on other threads while more arrive. The journal of 50,000 open steps takes a second to parse.
-    async fn many_journal_rows(&self, query: &'static str) -> Result<Vec<JournalRow>, StoreError> {
+    async fn journal_of_open_runs(&self) -> Result<Vec<JournalRow>, StoreError> {
+        let query = "SELECT seq, at_ms, entry FROM journal WHERE run IN (SELECT run FROM runs WHERE NOT done)";
         let mut reading = self.reading_by_index().await?;
         let texts = sqlx::query_as::<_, (i64, i64, String)>(query).fetch(&mut *reading).try_chunks(PARSED_TOGETHER);
         let parts = texts.map_err(|TryChunksError(_, error)| StoreError::from(error)).map_ok(parse).boxed();
