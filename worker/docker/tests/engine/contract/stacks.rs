@@ -1,6 +1,7 @@
 //! Snapshots that keep their container's upper directory. `tests/hosts/test_own_layers.py` has moves and crashes.
 
 use std::io::Cursor;
+use std::time::Duration;
 
 use bollard::query_parameters::ExportImageOptions;
 use bollard::query_parameters::RemoveContainerOptions;
@@ -9,6 +10,7 @@ use longshore_engine::prelude::*;
 use longshore_engine::{Cleaned, Committed, ContainerName, ContainerSpec, EngineError, SnapshotForm, SnapshotWay};
 use longshore_protocol::SnapshotId;
 use longshore_protocol::output::Offsets;
+use longshore_test_kit::wait::poll;
 use longshore_worker_docker::DockerEngine;
 
 use crate::contract::bench::{self, IMAGE};
@@ -232,7 +234,8 @@ async fn a_restarted_worker_seals_the_same_files_again_and_a_listing_deletes_tho
     let force = RemoveContainerOptions { force: true, ..Default::default() };
     behind().await.remove_container(lost_name.as_str(), Some(force)).await.unwrap();
     bench.snapshots().await;
-    assert!(!holder.exists());
+    // The tests share a store. A listing does not wait for another test's listing that is deleting the holder already.
+    assert!(poll(Duration::from_millis(20), async || !holder.exists()).await, "{}", holder.display());
     bench.clean().await;
 }
 
