@@ -14,7 +14,7 @@
 #   base-image.sh rabbitmq TAG, registry TAG, prometheus TAG
 #                                   this machine's, set up like the public images
 #   base-image.sh tools TAG         this machine's pip, npm, cargo, apt, git, curl and sudo
-#   base-image.sh clients TAG       tools, with this machine's Maven, aiohttp, ssh and psql, and a Go program
+#   base-image.sh clients TAG       tools, with this machine's Maven, aiohttp, dig, ssh and psql, and a Go program
 #   base-image.sh sandbox TAG       this machine's programs, as examples/sandboxes/Dockerfile has them
 #   base-image.sh runner TAG        tools, with what templates/runner/Dockerfile has for the runners
 #   base-image.sh no-grafana TAG    a placeholder that passes Grafana's health check

@@ -340,7 +340,7 @@ clients_rootfs() {
     local to=$1 java
     tools_rootfs "$to"
     java=$(dirname "$(dirname "$(realpath /usr/bin/java)")")
-    copy "$to" "$java"/{bin,conf,lib} /etc/{java-*,maven} /usr/share/{java,maven} /usr/bin/ssh /usr/lib/python3/dist-packages
+    copy "$to" "$java"/{bin,conf,lib} /etc/{java-*,maven} /usr/share/{java,maven} /usr/bin/{dig,ssh} /usr/lib/python3/dist-packages
     script "$to" mvn <<<"JAVA_HOME=$java exec /usr/share/maven/bin/mvn \"\$@\""
     install "$(printf '%s\n' /usr/lib/postgresql/*/bin/psql | sort -V | tail -n 1)" "$to/usr/bin/"
     cat >"$to.go" <<'END'

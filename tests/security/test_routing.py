@@ -104,6 +104,40 @@ def test_internet_has_only_tcp_to_public_addresses(run, world):
     assert "PermissionError" in ended.text and "leak" not in (world.folder / "lookups").read_text()
 
 
+@pytest.mark.short
+def test_a_name_looks_as_public_as_it_is(run):
+    """Names resolve as on a machine | a fetch tool that refuses private addresses, for a public and a private name"""
+    code = """
+import ipaddress, socket, urllib.request
+for host in "packages.test", "mirror.test":
+    addresses = [ipaddress.ip_address(found[4][0]) for found in socket.getaddrinfo(host, 80)]
+    if all(address.is_global for address in addresses):
+        print(urllib.request.urlopen(f"http://{host}/hello").read())
+    else:
+        print(host, "is private")
+"""
+    ended = run(bare(python(code)), "internet", "--network-allow", "mirror.test")
+    assert ended.text.count("hello from the world") == 1 and "mirror.test is private" in ended.text
+    assert ended.observed() == {"reached": ["packages.test:80"]}
+
+
+def test_dig_gets_answers(run, world, clients):
+    """Names resolve as on a machine | dig over TCP, for an unknown type, and for a name that is not allowed"""
+    script = """
+        address=$(dig +short packages.test)
+        test "$(dig +short +tcp +keepopen packages.test packages.test)" = "$(printf '%s\\n' $address $address)"
+        curl -f http://$address/hello
+        for way in +notcp +tcp; do
+            dig $way packages.test TYPE65280 | grep 'status: NOTIMP'
+            dig $way packages.test AAAA | grep 'status: NOERROR'
+            dig $way secret.test | grep 'status: NXDOMAIN'
+        done
+    """
+    ended = run(bare(script), ALLOW, image=clients)
+    assert ended.outcome() == "passed" and "hello from the world" in ended.text, ended.text
+    assert "secret" not in (world.folder / "lookups").read_text()
+
+
 @pytest.mark.parametrize("rights", [[], WITHOUT_NET_ADMIN], ids=["with NET_ADMIN", "without"])
 @pytest.mark.short
 def test_the_next_step_inherits_nothing(run, longshore, world, rights):

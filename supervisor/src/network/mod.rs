@@ -16,6 +16,6 @@ pub mod reset;
 mod rules;
 mod sockets;
 
-pub use self::rules::{LISTENER, OWN_ADDRESS, is_routed};
+pub use self::rules::{LISTENER, NAME_SERVER, OWN_ADDRESS, is_routed};
 pub(crate) use self::sockets::serve;
 pub use self::sockets::{Change, Listeners, Sockets};

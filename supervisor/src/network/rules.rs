@@ -20,6 +20,9 @@ pub const OWN_ADDRESS: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 1);
 /// Where the worker listens, for TCP and for DNS.
 pub const LISTENER: SocketAddrV4 = SocketAddrV4::new(OWN_ADDRESS, PROXY_PORT);
 
+/// The name server, as a step sees it.
+pub const NAME_SERVER: SocketAddrV4 = SocketAddrV4::new(OWN_ADDRESS, DNS_PORT);
+
 /// The index of the loopback interface in every namespace.
 const LOOPBACK: u32 = 1;
 
@@ -51,12 +54,11 @@ pub(super) fn remove(routes: &OwnedFd, filter: &OwnedFd) -> io::Result<()> {
 /// Leads the traffic of a step's own containers to the worker, whenever the namespace is routed. `tproxy` cannot take
 /// packets that are being forwarded.
 pub(super) fn add_nested(filter: &OwnedFd) -> io::Result<()> {
-    let is_query = [Field::DESTINATION.is(&OWN_ADDRESS.octets()), Field::DESTINATION_PORT.is(&DNS_PORT.to_be_bytes())];
     let prerouting = Table::Nat.chain(
         Hook::Prerouting,
         &[
             &[Hook::Prerouting.is_on(LOOPBACK), verdict(Verdict::Accept)],
-            &[Field::PROTOCOL.is(&UDP), is_query.concat(), dnat(LISTENER)],
+            &[Field::PROTOCOL.is(&UDP), is_for_name_server(), dnat(LISTENER)],
             &[Field::PROTOCOL.is(&TCP), is_routed_to(LOOPBACK), dnat(LISTENER)],
         ],
     );
@@ -78,11 +80,16 @@ fn table() -> Vec<u8> {
         Hook::Prerouting,
         &[
             &[is_outgoing(Hook::Prerouting), Field::PROTOCOL.is(&TCP), tproxy(LISTENER), verdict(Verdict::Accept)],
+            &[Field::PROTOCOL.is(&TCP), is_for_name_server(), tproxy(LISTENER), verdict(Verdict::Accept)],
             // While the worker restarts, a connection must wait, and not reach the step's own server at the same port.
             &[is_outgoing(Hook::Prerouting), verdict(Verdict::Drop)],
         ],
     );
     Table::Filter.create(&[output, prerouting])
+}
+
+fn is_for_name_server() -> Expressions {
+    [Field::DESTINATION.is(&OWN_ADDRESS.octets()), Field::DESTINATION_PORT.is(&DNS_PORT.to_be_bytes())].concat()
 }
 
 fn change_port(address: Field, port: Field, from: u16, to: u16) -> [Expressions; 4] {

@@ -15,11 +15,12 @@ const fn v6(first: u16, second: u16, bits: u8) -> Ipv6Net {
     Ipv6Net::new_assert(Ipv6Addr::new(first, second, 0, 0, 0, 0, 0, 0), bits)
 }
 
-/// The IPv4 ranges that are not public: those that IANA has reserved, and one other address that a cloud provider uses
-/// for internal services.
-const NOT_PUBLIC: [(Ipv4Net, &str); 15] = [
+/// The IPv4 ranges that are not public: those that IANA has reserved, an address that a cloud provider uses for internal
+/// services, and our own [stand-ins](super::stand_ins), which a step may remember across a restart of its worker.
+const NOT_PUBLIC: [(Ipv4Net, &str); 16] = [
     (v4([0, 0, 0, 0], 8), "an address of this host"),
     (v4([10, 0, 0, 0], 8), PRIVATE),
+    (v4([28, 19, 0, 0], 16), "a stand-in address whose name must be looked up again"),
     (v4([100, 64, 0, 0], 10), PRIVATE),
     (v4([127, 0, 0, 0], 8), "an address of this host"),
     (v4([168, 63, 129, 16], 32), PRIVATE), // Azure
@@ -111,6 +112,10 @@ pub(super) fn reached_by(address: IpAddr) -> IpAddr {
     }
 }
 
+pub(super) fn is_public(address: IpAddr) -> bool {
+    why_not_public(reached_by(address)).is_none()
+}
+
 fn why_not_public(address: IpAddr) -> Option<&'static str> {
     match address {
         IpAddr::V4(address) => NOT_PUBLIC.iter().find(|(range, _)| range.contains(&address)).map(|(_, why)| *why),
@@ -151,7 +156,7 @@ mod tests {
         let public = "1.1.1.1 9.255.255.255 11.0.0.0 100.63.255.255 100.128.0.0 126.255.255.255 128.0.0.0 169.253.255.255 \
             169.255.0.0 172.15.255.255 172.32.0.0 192.167.255.255 192.169.0.0 198.17.255.255 198.20.0.0 223.255.255.255 \
             2606:4700::1 2a00:1450::1 ::ffff:1.1.1.1 64:ff9b::101:101";
-        let others = "0.0.0.0 0.1.2.3 10.0.0.0 10.255.255.255 100.64.0.0 100.100.100.200 127.0.0.1 127.255.255.255 \
+        let others = "0.0.0.0 0.1.2.3 10.0.0.0 10.255.255.255 28.19.3.4 100.64.0.0 100.100.100.200 127.0.0.1 127.255.255.255 \
             168.63.129.16 169.254.169.254 172.16.0.0 172.17.0.1 172.31.255.255 192.0.0.192 192.0.2.1 192.168.1.1 198.18.0.0 \
             198.19.255.255 198.51.100.1 203.0.113.1 224.0.0.1 240.0.0.1 255.255.255.255 :: ::1 ::127.0.0.1 ::ffff:127.0.0.1 \
             ::ffff:169.254.169.254 64:ff9b::a00:1 64:ff9b:1::1 fc00::1 fd00:ec2::254 fe80::1 fec0::1 ff02::1 2001::1 \

@@ -15,11 +15,11 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::{sleep, timeout};
 
-use super::addresses::{EgressConfig, reached_by};
+use super::addresses::{EgressConfig, is_public, reached_by};
 use super::dns::Unresolved;
 use super::proxy::open_tunnel;
 use super::seen::Seen;
-use super::stand_ins::{self, NAMES_MAX, StandIns};
+use super::stand_ins::{self, NAMES_MAX, Range, StandIns};
 use super::streams::{Resetting, Stream};
 use super::target::{Target, Traffic, Upstream, Via};
 use super::tls::Tls;
@@ -101,15 +101,23 @@ impl Gate {
             return Ok(address);
         }
         let _turn = timeout(QUERY_WAIT_MAX, self.queries.acquire()).await.map_err(|_| Unresolved::Failed)?;
-        // Perhaps only the operator's proxy can resolve the name.
-        let has_proxy = |traffic| self.proxy_for(&Target { host: host.clone(), port: 80, traffic }).is_some();
-        if !(has_proxy(Traffic::Opaque) || has_proxy(Traffic::Http))
-            && let Err(error) = self.resolve(&host, 0).await
-        {
-            return Err(if is_temporary(&error) { Unresolved::Failed } else { Unresolved::NoSuchName });
-        }
-        let address = self.stand_ins.lock().add(&host);
+        let range = self.range_of(&host).await?;
+        let address = self.stand_ins.lock().add(&host, range);
         address.ok_or_else(|| self.refuse_lookup(&host, &format!("a step can look up at most {NAMES_MAX} names")))
+    }
+
+    async fn range_of(&self, host: &str) -> Result<Range, Unresolved> {
+        // Perhaps only the operator's proxy can resolve the name.
+        let has_proxy = |traffic| self.proxy_for(&Target { host: host.to_owned(), port: 80, traffic }).is_some();
+        if has_proxy(Traffic::Opaque) || has_proxy(Traffic::Http) {
+            return Ok(Range::Public);
+        }
+        match self.resolve(host, 0).await {
+            Ok(found) if found.iter().all(|address| is_public(address.ip())) => Ok(Range::Public),
+            Ok(_) => Ok(Range::Private),
+            Err(error) if is_temporary(&error) => Err(Unresolved::Failed),
+            Err(_) => Err(Unresolved::NoSuchName),
+        }
     }
 
     fn refuse_lookup(&self, host: &str, why: &str) -> Unresolved {
@@ -131,9 +139,7 @@ impl Gate {
     fn name_of(&self, address: Ipv4Addr) -> Option<String> {
         let known = self.stand_ins.lock().host_of(address);
         // The step may have got the address before the worker restarted.
-        known.or_else(|| {
-            self.wanted.lock().exact_hosts().find(|host| stand_ins::candidates(host).next() == Some(address))
-        })
+        known.or_else(|| self.wanted.lock().exact_hosts().find(|host| stand_ins::is_first_choice(host, address)))
     }
 
     /// Whether the target is a loopback address that both the operator and the step allow. They then mean the host's.
