@@ -1,5 +1,6 @@
 //! Reads a request to a step's own Docker Engine, and translates the sources of its bind mounts.
 
+use std::collections::BTreeSet;
 use std::io::{self, BufRead, Read as _};
 
 use serde_json::Value;
@@ -16,8 +17,15 @@ const BYTES_MAX: u64 = 16 << 20;
 const HEADERS_MAX: usize = 128;
 
 /// Reads the beginning of a connection, and returns what to send in its place. The rest can be forwarded unread,
-/// because the Engine is told to serve only this request. `translate` gets absolute paths.
-pub fn read_request(client: &mut impl BufRead, translate: impl Fn(&str) -> String) -> io::Result<Vec<u8>> {
+/// because the Engine is told to serve only this request.
+///
+/// Both functions get the absolute source of a bind mount. `linked_from` returns the files that links below the source
+/// lead to, and that a container must therefore have too.
+pub fn read_request(
+    client: &mut impl BufRead,
+    translate: impl Fn(&str) -> String,
+    linked_from: impl Fn(&str) -> Vec<String>,
+) -> io::Result<Vec<u8>> {
     let mut client = client.take(BYTES_MAX);
     let head = read_section(&mut client)?;
     // gRPC, in which a build's client sends its files itself.
@@ -45,6 +53,7 @@ pub fn read_request(client: &mut impl BufRead, translate: impl Fn(&str) -> Strin
         }
     }
     if let Ok(mut json) = serde_json::from_slice(&body) {
+        add_linked_files(&mut json, &linked_from);
         translate_mounts(&mut json, &translate);
         body = serde_json::to_vec(&json)?;
     }
@@ -52,6 +61,18 @@ pub fn read_request(client: &mut impl BufRead, translate: impl Fn(&str) -> Strin
         sent.extend(format!("Content-Length: {}\r\n", body.len()).bytes());
     }
     Ok([&sent[..], b"Connection: close\r\n\r\n", &body].concat())
+}
+
+fn add_linked_files(request: &mut Value, linked_from: &impl Fn(&str) -> Vec<String>) {
+    let Some(Value::Object(host)) = request.get_mut("HostConfig") else { return };
+    let list = |key| host.get(key).and_then(Value::as_array).into_iter().flatten();
+    let of_binds = list("Binds").filter_map(|bind| bind.as_str()?.split(':').next());
+    let sources = of_binds.chain(list("Mounts").filter_map(|mount| mount["Source"].as_str()));
+    let files: BTreeSet<_> = sources.filter(|source| source.starts_with('/')).flat_map(linked_from).collect();
+    if !files.is_empty() {
+        let binds = list("Binds").cloned().chain(files.iter().map(|file| format!("{file}:{file}:ro").into())).collect();
+        host.insert("Binds".to_owned(), binds);
+    }
 }
 
 fn translate_mounts(request: &mut Value, translate: &impl Fn(&str) -> String) {
@@ -129,8 +150,9 @@ mod tests {
         let line = "POST /v1.44/containers/create?name=n HTTP/1.1\r\n";
         let request =
             format!("{line}transfer-encoding: chunked\r\n\r\n1\r\n{{\r\n{:x}\r\n{rest}\r\n0\r\n\r\n", rest.len());
-        let sent = read_request(&mut request.as_bytes(), |path| format!("/step{path}")).unwrap();
-        let body = r#"{"HostConfig":{"Binds":["/step/a:/a:ro","volume:/b"]}}"#;
+        let linked_from = |path: &str| vec![format!("/of{path}")];
+        let sent = read_request(&mut request.as_bytes(), |path| format!("/step{path}"), linked_from).unwrap();
+        let body = r#"{"HostConfig":{"Binds":["/step/a:/a:ro","volume:/b","/step/of/a:/of/a:ro"]}}"#;
         let expected = format!("{line}Content-Length: {}\r\nConnection: close\r\n\r\n{body}", body.len());
         assert_eq!(String::from_utf8(sent).unwrap(), expected);
     }

@@ -4,8 +4,8 @@
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, fchown, lchown};
-use std::path::Path;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, fchown, lchown, symlink};
+use std::path::{Path, PathBuf};
 
 use longshore_supervisor::wire::{
     CHECKSUM_PATH, CacheMount, CannotStart, Fault, PRIVATE_DIR, ROW_PATH, SUMMARY_PATH, StartCommand, VALUES_PATH,
@@ -19,6 +19,9 @@ use crate::displaced::Displaced;
 /// The exit code that a step gets if a secret's file cannot be created or removed. Shells use this code for "cannot
 /// execute".
 pub(crate) const SECRET_FAILED: u8 = 126;
+
+/// Beside each secret's file, a link with this extension names the path at which the command reads the secret.
+const BACK_LINK: &str = "link";
 
 /// The cache locks and secret files of a running command. Dropping this value unlocks the caches and removes the
 /// secrets.
@@ -73,6 +76,10 @@ impl Provided {
         let mut file = create(&path, owner)?;
         self.remove.push((enter(Path::new(PRIVATE_DIR))?, name.into(), None));
         file.write_all(value.as_bytes())?;
+        let back_link = path.with_extension(BACK_LINK);
+        let _ = fs::remove_file(&back_link); // a failed start may have left it
+        self.remove.push((enter(Path::new(PRIVATE_DIR))?, format!("secret-{n}.{BACK_LINK}").into(), None));
+        symlink(link, back_link)?;
 
         let name = link.file_name().ok_or(io::ErrorKind::InvalidFilename)?;
         let parent = enter(link.parent().unwrap_or(Path::new("/")))?;
@@ -106,6 +113,13 @@ impl Drop for Provided {
     fn drop(&mut self) {
         let _ = self.withdraw(); // after a failed start, the start's own error is reported
     }
+}
+
+/// For each secret that the running command has as a file: the link among the step's files, and the file itself.
+pub(crate) fn secret_links() -> impl Iterator<Item = (PathBuf, PathBuf)> {
+    let entries = fs::read_dir(PRIVATE_DIR).into_iter().flatten().flatten().map(|entry| entry.path());
+    let back_links = entries.filter(|path| path.extension().is_some_and(|it| it == BACK_LINK));
+    back_links.filter_map(|path| Some((path.read_link().ok()?, path.with_extension(""))))
 }
 
 /// Changes the owner of a former mount point to the owner of its parent directory. The Docker Engine creates mount

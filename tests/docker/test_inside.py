@@ -108,6 +108,20 @@ def test_links_streams_and_the_socket_behave_as_on_a_machine(run):
     assert "exit=7" in ended.text and ended.outcome("c") == "passed"
 
 
+def test_a_container_reads_the_secrets_in_the_directories_that_it_mounts(user, run):
+    user.env |= {"KEY": "a-key-of-17-bytes", "OTHER": "another-secret"}
+    script = """
+        echo "directory=$(docker run -v /run/secrets:/s box sh -c '/busybox wc -c </s/key')"
+        echo "above=$(docker run --mount type=bind,source=/run,target=/r box sh -c '/busybox wc -c </r/secrets/key')"
+        echo "file=$(docker run -v /run/secrets/key:/key box sh -c '/busybox wc -c </key')"
+        echo "given=$(docker run -v /run/secrets:/s box ls /dev/longshore-step | wc -l)"
+        ! docker run -v /tmp:/s box ls /dev/longshore-step
+    """
+    secrets = [{"name": "KEY", "file": "/run/secrets/key"}, {"name": "OTHER", "file": "/etc/other"}]
+    text = run(IMPORT + script, secrets=secrets).text
+    assert all(it in text for it in ["directory=17", "above=17", "file=17", "given=1"])
+
+
 def test_the_engine_starts_at_first_use_and_says_why_it_cannot(run):
     run("test -S /var/run/docker.sock; ! pidof dockerd", docker=True)
     assert "unknown flag: --wrong" in run(IMPORT, docker={"flags": ["--wrong"]}, ends="failed").text

@@ -89,7 +89,7 @@ fn open_relay(client: &UnixStream, started: io::Result<()>) -> io::Result<Relay>
     // From here on, links in a path lead where they do for the step.
     chroot(STEP_ROOT)?;
     let mut reader = BufReader::new(client);
-    let mut request = docker_api::read_request(&mut reader, paths::for_engine)?;
+    let mut request = docker_api::read_request(&mut reader, paths::for_engine, paths::secrets_below)?;
     request.extend(reader.buffer());
     let engine = engine?;
     engine.set_nonblocking(true)?;

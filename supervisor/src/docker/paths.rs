@@ -5,6 +5,8 @@ use std::path::{Component, Path, PathBuf};
 use longshore_supervisor::docker_api::DATA_DIR;
 use longshore_supervisor::wire::PRIVATE_DIR;
 
+use crate::provide::secret_links;
+
 /// The step's root directory in the Engine's container.
 pub(super) const STEP_ROOT: &str = "/.step";
 
@@ -24,6 +26,13 @@ pub(super) fn for_engine(path: &str) -> String {
     }
     let real = without_links(Path::new(path), &mut 0);
     format!("{}{}", if is_of_engine(&real) { "" } else { STEP_ROOT }, real.display())
+}
+
+/// The files of the secrets whose links are in a directory. The caller must have the step's root directory.
+pub(super) fn secrets_below(directory: &str) -> Vec<String> {
+    let directory = without_links(Path::new(directory), &mut 0);
+    let is_below = |link: &Path| link.parent().is_some_and(|it| without_links(it, &mut 0).starts_with(&directory));
+    secret_links().filter(|(link, _)| is_below(link)).map(|(_, file)| file.display().to_string()).collect()
 }
 
 fn is_of_engine(path: &Path) -> bool {

@@ -109,10 +109,10 @@ pub(crate) fn dns(bytes: &[u8]) {
 
 /// What is sent to a step's Engine must be one whole request again.
 pub(crate) fn docker(mut bytes: &[u8]) {
-    if let Ok(sent) = read_request(&mut bytes, |path| format!("/step{path}")) {
+    if let Ok(sent) = read_request(&mut bytes, |path| format!("/step{path}"), |_| vec!["/secret".to_owned()]) {
         let mut rest = &sent[..];
         // The added header may be one too many.
-        assert!(read_request(&mut rest, str::to_owned).is_err() || rest.is_empty());
+        assert!(read_request(&mut rest, str::to_owned, |_| Vec::new()).is_err() || rest.is_empty());
     }
 }
 
