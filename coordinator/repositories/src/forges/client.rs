@@ -191,6 +191,8 @@ impl Response {
         }
         let said = self.message();
         Err(match self.status.as_u16() {
+            // Only its text tells this refusal from a missing permission.
+            403 if said.contains("self-hosted runners are disabled") => ForgeError::RunnersForbidden,
             401 | 403 => ForgeError::Denied(said),
             // Treat a redirect as "not found", because it means that the repository no longer has this name.
             300..=399 | 404 => ForgeError::NotFound,
@@ -212,6 +214,8 @@ impl Response {
         let json: Value = serde_json::from_slice(&self.body).unwrap_or_default();
         let message = json["message"].as_str().or(json["error_description"].as_str());
         let message = message.or(self.status.canonical_reason()).unwrap_or_default();
-        format!("{} {}", self.status.as_u16(), cut(message, 200))
+        // GitHub sometimes says only "Forbidden", and gives the reason here.
+        let reason = json["errors"].as_str().map_or_default(|reason| format!(": {}", cut(reason, 200)));
+        format!("{} {}{reason}", self.status.as_u16(), cut(message, 200))
     }
 }

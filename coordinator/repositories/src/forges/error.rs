@@ -17,6 +17,12 @@ pub enum ForgeError {
     /// The credentials do not allow the request.
     #[error("the Git host refuses the token ({0}); it may be revoked, or lack a permission")]
     Denied(String),
+    /// A policy at GitHub forbids runners that belong to a repository. No token can change that.
+    #[error(
+        "the organisation or its enterprise forbids self-hosted runners for this repository; an owner can allow them \
+         in the organisation's settings, under Actions, General, Runners"
+    )]
+    RunnersForbidden,
     /// The requested resource does not exist, or our token may not see it.
     #[error("the Git host has no such repository, or hides it from the token")]
     NotFound,

@@ -121,6 +121,23 @@ async fn a_runner_is_registered_for_one_job() {
 }
 
 #[tokio::test]
+async fn a_policy_against_runners_is_told_from_a_missing_permission() {
+    let disabled = "Repository level self-hosted runners are disabled on this repository";
+    for (body, words) in [
+        (json!({ "message": "Forbidden", "errors": disabled }), "the organisation or its enterprise forbids"),
+        (json!({ "message": disabled }), "the organisation or its enterprise forbids"),
+        (json!({ "message": "Resource not accessible by integration" }), "refuses the token"),
+    ] {
+        let github = Client::github().await;
+        github
+            .host
+            .answer("POST /repos/acme/app/actions/runners/generate-jitconfig", Reply::json(body).with_status(403));
+        let Err(error) = github.forge().register_runner("r", &[]).await else { panic!("it is registered") };
+        assert!(error.to_string().contains(words), "{error}");
+    }
+}
+
+#[tokio::test]
 async fn callers_that_need_current_metadata_share_a_request_that_was_sent_after_their_call() {
     let client = Client::github().await;
     client.forge().about().await.unwrap();
