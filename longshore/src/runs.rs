@@ -14,7 +14,7 @@ use longshore_wire::workers::Hosts;
 
 use crate::cli::Remote;
 use crate::failure::Failure;
-use crate::state_dir::{StateDir, unusable};
+use crate::state_dir::{Login, StateDir, unusable};
 
 /// How many runs are read from a fleet to find the one that the user means.
 const SEARCHED_MAX: u32 = 1_000;
@@ -25,6 +25,9 @@ const SUGGESTED_MAX: usize = 5;
 /// The name of the newest run that is not a sandbox.
 const LAST: &str = "last";
 
+/// The address that stands for this machine, even if the user has logged in to a fleet.
+const LOCAL: &str = "local";
+
 /// Where a command looks for runs: on a coordinator, or in this machine's state directory.
 pub(crate) enum Runs {
     /// On a running coordinator, which may belong to `longshore up`.
@@ -32,58 +35,106 @@ pub(crate) enum Runs {
     OnThisMachine(StateDir),
 }
 
-/// Returns a client for the coordinator that the command line or the environment names. If they name none, uses the
-/// coordinator of a running `longshore up`.
+/// Returns a client for the coordinator that the user has [`named`]. Without one, uses the coordinator of a running
+/// `longshore up`.
 pub(crate) fn fleet(remote: &Remote) -> Result<Client, Failure> {
-    fleet_if_any(remote)?.ok_or_else(|| {
-        Failure::input("no coordinator is named")
-            .hint("give its address with --coordinator or LONGSHORE_COORDINATOR, start `longshore up`, or use `longshore run`")
+    connect(&login_for(remote)?)
+}
+
+/// The address and the token that [`fleet`] uses.
+pub(crate) fn login_for(remote: &Remote) -> Result<Login, Failure> {
+    login_if_any(remote)?.ok_or_else(|| {
+        Failure::input("no coordinator is named").hint(
+            "name one with `longshore login URL`, --coordinator or LONGSHORE_COORDINATOR, start `longshore up`, or use \
+             `longshore run`",
+        )
     })
 }
 
 /// Like [`fleet`], but returns `None` if there is no coordinator.
 pub(crate) fn fleet_if_any(remote: &Remote) -> Result<Option<Client>, Failure> {
-    let of_up = || History::new(&StateDir::path().ok()?).up_address();
-    named(remote).map(str::to_owned).or_else(of_up).map(|address| connect(&address, remote)).transpose()
+    login_if_any(remote)?.as_ref().map(connect).transpose()
 }
 
-/// The coordinator that the command line or the environment names.
+/// Like [`fleet_if_any`], but never uses `longshore up` unless the user has named it.
 pub(crate) fn named_fleet(remote: &Remote) -> Result<Option<Client>, Failure> {
-    named(remote).map(|address| connect(address, remote)).transpose()
+    named(remote)?.as_ref().map(connect).transpose()
 }
 
-/// The coordinator's address from the command line or the environment. An empty variable counts as unset.
-fn named(remote: &Remote) -> Option<&str> {
-    remote.coordinator.as_deref().filter(|address| !address.is_empty())
+fn login_if_any(remote: &Remote) -> Result<Option<Login>, Failure> {
+    let of_up = || Some(at(History::new(&StateDir::path().ok()?).up_address()?, remote));
+    Ok(named(remote)?.or_else(of_up))
 }
 
-fn connect(address: &str, remote: &Remote) -> Result<Client, Failure> {
-    let token = remote.token.as_deref().filter(|token| !token.is_empty());
-    Ok(Client::new(Transport::http(address, token).map_err(|error| Failure::input(error.to_string()))?))
+/// The coordinator that the command line or the environment names, or else that of `longshore login`.
+fn named(remote: &Remote) -> Result<Option<Login>, Failure> {
+    match given(remote.coordinator.as_deref()) {
+        Some(LOCAL) => Ok(None),
+        Some(address) => Ok(Some(at(address.to_owned(), remote))),
+        None => {
+            // LONGSHORE_TOKEN was set for another address, such as that of `longshore up`.
+            let is_flag = |token: &&str| std::env::var("LONGSHORE_TOKEN").ok().as_deref() != Some(*token);
+            let flag = given(remote.token.as_deref()).filter(is_flag).map(str::to_owned);
+            Ok(Login::load()?.map(|saved| Login { token: flag.or(saved.token), ..saved }))
+        }
+    }
+}
+
+/// Finds the token for an address. The saved token goes only to the address with which it was saved.
+fn at(coordinator: String, remote: &Remote) -> Login {
+    // Whoever names an address needs no readable state directory.
+    let saved = || Login::load().ok()?.filter(|saved| saved.is_for(&coordinator))?.token;
+    Login { token: given(remote.token.as_deref()).map(str::to_owned).or_else(saved), coordinator }
+}
+
+/// An empty variable counts as unset.
+fn given(value: Option<&str>) -> Option<&str> {
+    value.filter(|value| !value.is_empty())
+}
+
+pub(crate) fn connect(Login { coordinator, token }: &Login) -> Result<Client, Failure> {
+    let transport = Transport::http(coordinator, token.as_deref());
+    Ok(Client::new(transport.map_err(|error| Failure::input(error.to_string()))?))
 }
 
 /// Finds the run that the user has [named](pick). Also returns whether the run is on a fleet or on this machine.
 pub(crate) async fn find(remote: &Remote, name: &str) -> Result<(Runs, RunId), Failure> {
-    let runs = Runs::open(remote)?;
-    let run = match name.parse() {
-        Ok(run) => run,
-        Err(_) => runs.find_by_name(remote, name).await?,
+    let mut runs = Runs::open(remote)?;
+    let mut run = name.parse().ok();
+    // A saved login must not break the commands that `longshore run` suggests for its own run.
+    if matches!(runs, Runs::OnFleet(_))
+        && given(remote.coordinator.as_deref()).is_none()
+        && let Ok(state) = StateDir::open()
+        && let Some(local) = local_run(&state, name).await
+    {
+        (runs, run) = (Runs::OnThisMachine(state), Some(local));
+    }
+    let run = match run {
+        Some(run) => run,
+        None => runs.find_by_name(remote, name).await?,
     };
     if let Runs::OnThisMachine(state) = &runs
         && state.history().owner(run) == Owner::Up
         && let Some(address) = state.history().up_address()
     {
-        return Ok((Runs::OnFleet(connect(&address, remote)?), run));
+        return Ok((Runs::OnFleet(connect(&at(address, remote))?), run));
     }
     Ok((runs, run))
+}
+
+/// The run on this machine that has exactly this id or short id.
+async fn local_run(state: &StateDir, name: &str) -> Option<RunId> {
+    let (filter, limit) = search_for(name);
+    let mut found = listing(state, &filter, limit).await.ok()?.runs.into_iter().map(|summary| summary.run);
+    found.find(|run| run.short() == name || run.to_string() == name)
 }
 
 /// Like [`find`], but fails unless the run belongs to a running coordinator. Local runs are still searched, so that
 /// `last` means the same run as in `longshore show last`.
 pub(crate) async fn find_on_fleet(remote: &Remote, name: &str) -> Result<(Client, RunId), Failure> {
-    let client = fleet(remote)?;
+    login_for(remote)?;
     match find(remote, name).await? {
-        (Runs::OnFleet(_), run) => Ok((client, run)),
+        (Runs::OnFleet(client), run) => Ok((client, run)),
         (Runs::OnThisMachine(_), run) => {
             Err(Failure::input(format!("run {} was started by `longshore run`", run.short()))
                 .hint("its own terminal shows it, and Ctrl-C cancels it there"))
@@ -94,8 +145,8 @@ pub(crate) async fn find_on_fleet(remote: &Remote, name: &str) -> Result<(Client
 impl Runs {
     /// Uses a fleet's runs if the user has named a coordinator, and otherwise the runs on this machine.
     pub(crate) fn open(remote: &Remote) -> Result<Self, Failure> {
-        match named(remote) {
-            Some(address) => connect(address, remote).map(Self::OnFleet),
+        match named_fleet(remote)? {
+            Some(client) => Ok(Self::OnFleet(client)),
             None => StateDir::open().map(Self::OnThisMachine),
         }
     }
@@ -118,7 +169,7 @@ impl Runs {
         let Listing { mut runs, unreadable, .. } = listing(state, &filter, u32::MAX).await?;
         if let Some(address) = state.history().up_address() {
             // Ask `longshore up` which of its runs this token may see, and leave out the runs of other tenants.
-            let seen = list_on_fleet(&connect(&address, remote)?, &filter, limit).await.unwrap_or_else(|error| {
+            let seen = list_on_fleet(&connect(&at(address, remote))?, &filter, limit).await.unwrap_or_else(|error| {
                 tracing::warn!(%error, "the runs of `longshore up` are left out");
                 Vec::new()
             });

@@ -295,3 +295,16 @@ def test_the_address_of_a_killed_up_is_not_used(user, monkeypatch):
     assert Path(user.env["LONGSHORE_STATE"], "up/address").exists()
     with pytest.raises(RuntimeError, match="start `longshore up`"):
         longshore.batch(THREE, **COPY_ROW)
+
+
+def test_the_saved_token_goes_only_to_its_own_fleet(user, monkeypatch):
+    user.coordinator().ok("login", user.url + "/", stdin=ADMIN)
+    for name in ["LONGSHORE_COORDINATOR", "LONGSHORE_TOKEN", "E2B_API_URL"]:
+        monkeypatch.delenv(name, raising=False)
+    monkeypatch.setenv("LONGSHORE_STATE", user.env["LONGSHORE_STATE"])
+    endpoint = coordinator.Endpoint
+    assert (endpoint.for_runs(None, None).api_url, endpoint.for_runs(user.url, None).key) == (user.url, ADMIN)
+    assert (endpoint.from_environment().api_url, endpoint.from_environment().key) == (f"{user.url}/e2b", ADMIN)
+    assert endpoint.for_runs(f"{user.url}0", None).key == ""
+    with pytest.raises(RuntimeError, match="no coordinator is named"):
+        endpoint.for_runs("local", None)

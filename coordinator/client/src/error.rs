@@ -78,9 +78,10 @@ impl ClientError {
             Self::Transport(TransportError::Unreachable { .. }) => {
                 Some("start one with `longshore coordinator`, or give another address with --coordinator".to_owned())
             }
-            Self::Refused { status: StatusCode::UNAUTHORIZED, hint, .. } => {
-                Some(hint.clone().unwrap_or_else(|| "give its token with --token or LONGSHORE_TOKEN".to_owned()))
-            }
+            Self::Refused { status: StatusCode::UNAUTHORIZED, hint, .. } => Some(
+                hint.clone()
+                    .unwrap_or_else(|| "give its token with `longshore login`, --token or LONGSHORE_TOKEN".to_owned()),
+            ),
             Self::Refused { hint, .. } => hint.clone(),
             Self::TooOld { .. } => Some("upgrade the coordinators, then the workers".to_owned()),
             Self::NotReady { .. } => Some("its stderr says what it waits for".to_owned()),

@@ -1,6 +1,8 @@
 """Sends HTTP requests to the coordinator, and classifies their errors."""
 
+import contextlib
 import functools
+import json
 import logging
 import os
 import sys
@@ -52,24 +54,28 @@ class Endpoint:
         if api_url := os.environ.get("E2B_API_URL", "").rstrip("/"):
             sandbox_url = os.environ.get("E2B_SANDBOX_URL") or f"{api_url}/sandbox"
             key = os.environ.get("E2B_API_KEY")
-        elif url := os.environ.get("LONGSHORE_COORDINATOR", "").rstrip("/"):
+        elif fleet := named_fleet(None):
+            url, key = fleet
             api_url = f"{url}/e2b"
             sandbox_url = f"{api_url}/sandbox"
-            key = os.environ.get("LONGSHORE_TOKEN")
         else:
-            raise RuntimeError('set LONGSHORE_COORDINATOR and LONGSHORE_TOKEN, or run: eval "$(longshore sandbox env)"')
+            raise RuntimeError(
+                "run `longshore login URL`, set LONGSHORE_COORDINATOR and LONGSHORE_TOKEN, "
+                'or run: eval "$(longshore sandbox env)"'
+            )
         return cls(api_url, sandbox_url.rstrip("/"), (key or "none").strip())
 
     @classmethod
     def for_runs(cls, url: str | None, token: str | None) -> Self:
-        """Finds the coordinator as the command line does: by argument, by variable, or as a running `longshore up`."""
-        url = (url or os.environ.get("LONGSHORE_COORDINATOR") or address_of_up() or "").rstrip("/")
+        """Finds the coordinator as the command line does: by argument, variable or login, or as `longshore up`."""
+        url, found = named_fleet(url) or ((address_of_up() or "").rstrip("/"), os.environ.get("LONGSHORE_TOKEN"))
         if not url:
-            raise RuntimeError("no coordinator is named: start `longshore up`, or set LONGSHORE_COORDINATOR")
+            hint = "start `longshore up`, or set LONGSHORE_COORDINATOR, or run `longshore login URL`"
+            raise RuntimeError(f"no coordinator is named: {hint}")
         # The address becomes part of a link, which is saved with a notebook.
         if httpx.URL(url).userinfo:
             raise RuntimeError("the coordinator's address has a user or a password; set LONGSHORE_TOKEN instead")
-        key = (token or os.environ.get("LONGSHORE_TOKEN", "")).strip()
+        key = (token or found or "").strip()
         # The HTTP client's own error would quote the token.
         if not (key.isascii() and key.isprintable()):
             raise RuntimeError("the token must consist of printable ASCII characters")
@@ -81,16 +87,48 @@ class Endpoint:
         return {"Authorization": f"Bearer {self.key}"} if self.key else {}
 
 
+def named_fleet(url: str | None) -> tuple[str, str | None] | None:
+    """The address that an argument, the environment or `longshore login` names, with its token. `local` names none."""
+    url = (url or os.environ.get("LONGSHORE_COORDINATOR") or "").rstrip("/")
+    if not url:
+        return saved_login()
+    if url == "local":
+        return None
+    if token := os.environ.get("LONGSHORE_TOKEN"):
+        return url, token
+    # The saved token goes only to its own address. Whoever names an address needs no readable state directory.
+    with contextlib.suppress(RuntimeError):
+        if (saved := saved_login()) and saved[0] == url:
+            return saved
+    return url, None
+
+
+def saved_login() -> tuple[str, str | None] | None:
+    """The address and the token that `longshore login` has saved."""
+    path = state_directory() / "login.json"
+    try:
+        login = json.loads(path.read_bytes())
+        return login["coordinator"].rstrip("/"), login.get("token")
+    except FileNotFoundError, NotADirectoryError:
+        return None
+    except OSError, ValueError, LookupError, TypeError, AttributeError:
+        # The cause could quote the token.
+        raise RuntimeError(f"{path} cannot be read; replace it with `longshore login URL`") from None
+
+
+def state_directory() -> Path:
+    states = os.environ.get("XDG_STATE_HOME") or os.path.expanduser("~/.local/state")
+    return Path(os.environ.get("LONGSHORE_STATE") or Path(states, "longshore"))
+
+
 def address_of_up() -> str | None:
     """`longshore up` locks its address file while it runs. The address in an unlocked file is stale."""
     if sys.platform == "win32":
         return None
     import fcntl
 
-    states = os.environ.get("XDG_STATE_HOME") or os.path.expanduser("~/.local/state")
-    state = Path(os.environ.get("LONGSHORE_STATE") or Path(states, "longshore"))
     try:
-        with (state / "up/address").open() as file:
+        with (state_directory() / "up/address").open() as file:
             try:
                 fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
             except BlockingIOError:

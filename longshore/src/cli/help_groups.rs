@@ -36,7 +36,7 @@ pub(super) const COMMANDS: &[CommandGroup] = &[
         commands: &["coordinator", "worker", "workers", "drain", "token", "policy", "audit", "health"],
     },
     CommandGroup { heading: "Stored data", commands: &["snapshots", "gc", "backup", "restore", "replay"] },
-    CommandGroup { heading: "Set up", commands: &["doctor", "completion", "schema"] },
+    CommandGroup { heading: "Set up", commands: &["login", "logout", "doctor", "completion", "schema"] },
 ];
 
 /// A flag belongs to the first group that contains it. Other flags stay under "Options".

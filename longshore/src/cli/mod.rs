@@ -88,6 +88,10 @@ pub(crate) enum Command {
     Plan(PlanArgs),
     /// Print the JSON Schema of pipeline files
     Schema,
+    /// Save a fleet's address and token, so that other commands use that fleet
+    Login(LoginArgs),
+    /// Forget the saved fleet and its token
+    Logout,
     /// Submit a pipeline to a fleet, or to `longshore up`
     Submit(SubmitArgs),
     /// Follow a run on a fleet until it finishes
@@ -165,13 +169,23 @@ pub(crate) enum Command {
 /// Which coordinator to talk to.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Remote {
-    /// Address of the fleet's coordinator, for example http://ci:7420 [default: the address of `longshore up`, if it is
-    /// running]
+    /// Address of the fleet's coordinator, for example http://ci:7420, or `local` for this machine [default: the fleet
+    /// of `longshore login`, or else `longshore up` if it is running]
     #[arg(long, global = true, env = "LONGSHORE_COORDINATOR", hide_env_values = true, value_name = "URL")]
     pub(crate) coordinator: Option<String>,
 
     /// Bearer token for the coordinator
     #[arg(long, global = true, env = "LONGSHORE_TOKEN", hide_env_values = true, value_name = "TOKEN")]
+    pub(crate) token: Option<String>,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct LoginArgs {
+    /// Address of the fleet's coordinator [default: only print the saved address]
+    pub(crate) url: Option<String>,
+
+    /// Bearer token for the coordinator [default: ask for it, or read it from standard input]
+    #[arg(long, value_name = "TOKEN", requires = "url")]
     pub(crate) token: Option<String>,
 }
 

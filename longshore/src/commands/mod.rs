@@ -18,6 +18,7 @@ mod health;
 mod images;
 mod init;
 pub(crate) mod log_tail;
+mod login;
 mod logs;
 mod ls;
 mod pin;
@@ -54,6 +55,8 @@ pub(crate) async fn run(cli: Cli) -> Result<u8, Failure> {
     match cli.command {
         Command::Init(args) => init::run(&args, output),
         Command::Completion(args) => completion::run(&args),
+        Command::Login(args) => login::login(args, output).await,
+        Command::Logout => login::logout(output),
         Command::Webhook(args) => webhook::run(args, output).await,
         Command::Run(args) => Box::pin(run::run(args, output)).await,
         Command::Batch(args) => Box::pin(batch::run(*args, output)).await,

@@ -15,8 +15,8 @@ use crate::secrets::input;
 pub(super) async fn run(args: &SecretArgs, output: Output) -> Result<u8, Failure> {
     let client = runs::fleet_if_any(&args.remote)?.ok_or_else(|| {
         Failure::input("no coordinator is named").hint(
-            "give its address with --coordinator or LONGSHORE_COORDINATOR; `longshore run` takes secrets from the \
-             environment or --secrets-file",
+            "name one with `longshore login URL`, --coordinator or LONGSHORE_COORDINATOR; `longshore run` takes \
+             secrets from the environment or --secrets-file",
         )
     })?;
     let text = match &args.command {

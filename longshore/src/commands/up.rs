@@ -8,7 +8,7 @@ use crate::daemon;
 use crate::embedded::{Service, find_engine};
 use crate::failure::Failure;
 use crate::render::{json, screen};
-use crate::state_dir::StateDir;
+use crate::state_dir::{Login, StateDir};
 
 pub(super) async fn run(args: UpArgs, output: Output) -> Result<u8, Failure> {
     daemon::allow_more_open_files();
@@ -26,6 +26,11 @@ pub(super) async fn run(args: UpArgs, output: Output) -> Result<u8, Failure> {
             "longshore: ready; open the web UI at that address, or `longshore submit FILE` in another terminal. \
              Ctrl-C stops",
         );
+        if let Ok(Some(Login { coordinator, .. })) = Login::load() {
+            screen::note(&format!(
+                "longshore: you are logged in to {coordinator}; add `--coordinator local` to use this one"
+            ));
+        }
         Err(service.failed().await)
     };
     let done = shutdown.run_until_cancelled(serving).await.unwrap_or(Ok(0));

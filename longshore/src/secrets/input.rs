@@ -11,15 +11,27 @@ use crate::render::screen;
 
 /// Reads all of standard input. From a terminal, reads one line without echoing it.
 pub(crate) fn value(what: &str) -> Result<SecretValue, Failure> {
+    let bytes = read(&format!("{what} (one line, not shown; for more, use `< FILE`):"))?;
+    value_of(bytes).map_err(|reason| Failure::input(format!("{what}, from standard input: {reason}")))
+}
+
+/// Like [`value`], for one line that may be empty. Drops the white space around it.
+pub(crate) fn optional_line(what: &str) -> Result<Option<String>, Failure> {
+    let bytes = read(&format!("{what} (not shown; leave it empty if there is none):"))?;
+    let text = decode(bytes).map_err(|_| Failure::input(format!("{what}, from standard input: it is not text")))?;
+    Ok(Some(text.trim().to_owned()).filter(|line| !line.is_empty()))
+}
+
+fn read(question: &str) -> Result<Vec<u8>, Failure> {
     let mut bytes = Vec::new();
     let read = if io::stdin().is_terminal() {
-        prompt(&format!("{what} (one line, not shown; for more, use `< FILE`):"), &mut bytes)
+        prompt(question, &mut bytes)
     } else {
         // Read just enough to detect a value that is too long even after its line ending is stripped.
         io::stdin().take(SECRET_BYTES_MAX as u64 + 3).read_to_end(&mut bytes)
     };
     read.map_err(|error| Failure::input(format!("standard input cannot be read: {error}")))?;
-    value_of(bytes).map_err(|reason| Failure::input(format!("{what}, from standard input: {reason}")))
+    Ok(bytes)
 }
 
 /// Prompts for one line without echoing it. Returns `None` if the line is empty or there is no terminal.

@@ -7,6 +7,7 @@
 //! id              16 hex digits, written once: part of every container's name
 //! cleaned         its modification time records the last cleanup by `longshore run`
 //! engine.json     what the last run found out about its Engine
+//! login.json      the address and the token of `longshore login`
 //! source-indexes/ what was last packed of each large source directory
 //! workers/RUN/    what the run's worker has on disk
 //! up/             what only `longshore up` needs
@@ -16,6 +17,7 @@
 //! file here belong to another user or machine.
 
 mod lock;
+mod login;
 mod retention;
 mod up;
 
@@ -30,6 +32,7 @@ use longshore_protocol::{EngineId, RunId, WorkerId};
 use longshore_storage::history::History;
 
 pub(crate) use self::lock::{LockNote, RunLock};
+pub(crate) use self::login::Login;
 pub(crate) use self::up::{UpDir, UpLock};
 use crate::failure::Failure;
 

@@ -16,6 +16,7 @@ mod fleet;
 mod images;
 mod init;
 mod jobs;
+mod login;
 mod released;
 mod rows;
 mod run_names;

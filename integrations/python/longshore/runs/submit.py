@@ -82,8 +82,8 @@ def batch(
         repeat: How many times each row runs.
         timeout: The time limit for one row, in seconds, as a `timedelta`, or as a text such as `"10m"`.
         network: `"internet"`, `"bridge"`, or a list of the hosts that may be reached. By default there is none.
-        coordinator: The default is `$LONGSHORE_COORDINATOR`, or else the address of a running `longshore up`.
-        token: The default is `$LONGSHORE_TOKEN`.
+        coordinator: The default is `$LONGSHORE_COORDINATOR`, the fleet of `longshore login`, or `longshore up`.
+        token: The default is `$LONGSHORE_TOKEN`, or the token that `longshore login` has saved for this address.
         wait: `False` returns as soon as the run is submitted.
         progress: `False` shows neither the link nor the progress.
 

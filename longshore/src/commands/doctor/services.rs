@@ -55,15 +55,12 @@ pub(super) async fn postgres(uri: Option<&str>) -> Check {
 
 pub(super) async fn coordinator(remote: &Remote) -> Check {
     let name = "coordinator";
-    if remote.coordinator.as_deref().is_none_or(str::is_empty) {
-        return Check::new(
-            name,
-            CheckState::NotChecked,
-            "no address given with --coordinator or LONGSHORE_COORDINATOR",
-        );
-    }
+    let Some(client) = runs::named_fleet(remote).transpose() else {
+        let found = "no address given with `longshore login`, --coordinator or LONGSHORE_COORDINATOR";
+        return Check::new(name, CheckState::NotChecked, found);
+    };
     let workers = async {
-        let client = runs::fleet(remote)?;
+        let client = client?;
         client.ready().await?;
         // Listing the workers also tests the token, which `/readyz` does not need.
         Ok::<_, Failure>(client.worker_list().await?)

@@ -24,9 +24,10 @@ use crate::{runs, terminal};
 const LOGIN_SHELL: &str = "[ -x /bin/bash ] && exec /bin/bash -l; exec /bin/sh -l";
 
 pub(super) async fn run(args: SandboxArgs, output: Output) -> Result<u8, Failure> {
-    let client = runs::fleet(&args.remote)?;
+    let login = runs::login_for(&args.remote)?;
+    let client = runs::connect(&login)?;
     let started = match args.command {
-        SandboxCommand::Env => return env(&client, args.remote.token.as_deref().unwrap_or_default(), output).await,
+        SandboxCommand::Env => return env(&client, login.token.as_deref().unwrap_or_default(), output).await,
         SandboxCommand::Ls => return list(&client, output).await,
         SandboxCommand::Exec { at, command } => return exec(&client, at, command).await,
         SandboxCommand::Shell(at) => {
