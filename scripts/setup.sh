@@ -30,6 +30,9 @@
 #   setup.sh python  the Python that runs tests/run
 #   setup.sh forge   what demo needs, postgres, Chromium, Gitea, what GitHub has published, and the Python packages of
 #                    tests/forge. Needs gitea in the PATH, or micromamba
+#   setup.sh forge-long
+#                    Vault, an image registry and htpasswd, for the long form of tests/forge. Needs vault in the PATH, or
+#                    micromamba
 #   setup.sh runners what forge needs, Gitea's runner, and the action of tests/runners
 #   setup.sh github-runner
 #                    GitHub's runner and the Docker of Debian sid, for the long form of tests/runners. Needs micromamba
@@ -81,6 +84,7 @@ pg8000_version=1.31.8 # as in examples/ci.yaml
 human_eval_version=1.0.3 # as in examples/batch/fetch.py
 docker_sdk_tests_version=7.0.0
 gitea_version=1.25.5
+vault_version=2.0.1
 gradle_version=8.11.1
 gitea_runner_version=v1.0.9-0.20260731160927-34bfa1915022
 github_runner_version=2.324
@@ -138,6 +142,7 @@ END
 ls /usr/share/maven | maven
 have dropbearkey    | dropbear-bin
 have wget           | wget
+have dig            | bind9-dnsutils
 ls /usr/lib/python3/dist-packages/aiohttp | python3-aiohttp
 END
     fi
@@ -323,6 +328,11 @@ install_seaweedfs() (
     have weed || from_conda seaweedfs "$seaweedfs_version" weed ||
         die "needs SeaweedFS's weed in the PATH (https://github.com/seaweedfs/seaweedfs), or micromamba, to install it from conda-forge"
 )
+
+install_vault() {
+    have vault || from_conda vault "$vault_version" vault ||
+        die "needs vault in the PATH (https://developer.hashicorp.com/vault/install), or micromamba, to install it from conda-forge"
+}
 
 install_gitea_runner() {
     local dir=$cache/gitea-runner-$gitea_runner_version
@@ -582,6 +592,11 @@ case ${1:-} in
         install_docker_of_sid
         ;;
     seaweedfs) install_seaweedfs; command -v weed ;;
+    forge-long)
+        # shellcheck disable=SC2046
+        install_packages $(printf '%s\n' 'have docker-registry | docker-registry' 'have htpasswd | apache2-utils' | missing_packages)
+        install_vault
+        ;;
     interpreter) "$root/scripts/setup.sh" sandboxes; install_python_packages sandboxes-interpreter ;;
     oldest-sdk) "$root/scripts/setup.sh" sandboxes; install_python_packages sandboxes-oldest ;;
     python)

@@ -125,7 +125,7 @@ interrupt() {
 install_ahead() {
     local profile profiles=(test charts sandboxes web forge fleet scores hosts docker runners dashboards security)
     if [ "$tier" = all ]; then
-        profiles+=(init-packages platforms docker-clients github-runner harnesses human-eval data-libraries tls-clients
+        profiles+=(init-packages forge-long platforms docker-clients github-runner harnesses human-eval data-libraries tls-clients
             compose packages oldest-sdk interpreter cluster kernel)
     fi
     for profile in "${profiles[@]}"; do scripts/setup.sh "$profile" || true; done

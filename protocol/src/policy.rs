@@ -27,6 +27,28 @@ pub struct Policy {
     /// How the jobs of repositories with runners are run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub runners: Option<RunnerPolicy>,
+    /// The pushes that may use a worker's own login at a registry. By default, none may.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub worker_logins: Vec<LoginGrant>,
+}
+
+/// Lets the runs of some branches and tags push with `login: worker`. A pull request never qualifies.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct LoginGrant {
+    /// The tenant that owns the runs.
+    pub tenant: String,
+    /// Patterns for the image repositories that the runs may push to, without tags. They are written like the `images`
+    /// of a pool.
+    pub images: Vec<String>,
+    /// Patterns of branches.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub branches: Vec<String>,
+    /// Patterns of Git tags.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tags: Vec<String>,
+    /// The only Git repository whose runs qualify, as `HOST/OWNER/NAME`. By default, all of the tenant's repositories do.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repository: Option<String>,
 }
 
 /// What a pool allows.
@@ -102,6 +124,19 @@ impl Policy {
     }
 }
 
+impl LoginGrant {
+    /// Whether the grant names this tenant and this image repository. The run's ref must be checked too.
+    pub fn covers(&self, tenant: &str, image_repository: &str) -> bool {
+        self.tenant == tenant && matches_any(&self.images, image_repository)
+    }
+}
+
+fn matches_any(patterns: &[String], image: &str) -> bool {
+    // `*` must not match `/`, or `python*` would match `python.example.org/other`.
+    let options = MatchOptions { require_literal_separator: true, ..MatchOptions::new() };
+    patterns.iter().any(|pattern| Pattern::new(pattern).is_ok_and(|pattern| pattern.matches_with(image, options)))
+}
+
 impl PoolRules {
     /// Validates one pattern of the [`images`](Self::images) list.
     pub fn check_pattern(pattern: &str) -> Result<(), String> {
@@ -175,10 +210,7 @@ impl PoolRules {
 
     /// Whether steps of the pool may use an image of this name.
     pub fn allows_image(&self, name: &str) -> bool {
-        // `*` must not match `/`, or `python*` would match `python.example.org/other`.
-        let options = MatchOptions { require_literal_separator: true, ..MatchOptions::new() };
-        let fits = |pattern: &String| Pattern::new(pattern).is_ok_and(|pattern| pattern.matches_with(name, options));
-        self.images.as_ref().is_none_or(|patterns| patterns.iter().any(fits))
+        self.images.as_ref().is_none_or(|patterns| matches_any(patterns, name))
     }
 
     /// Whether every image whose name begins with `start` is allowed. Only a pattern that ends in `**` is guaranteed to

@@ -1,6 +1,8 @@
 """`push`, to a real registry with a login. No worker here allows privileges."""
 
 import json
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
@@ -88,10 +90,35 @@ def test_a_refused_push_fails_with_its_reason(user, host):
         {"name": "private", "push": {"to": user.url.removeprefix("http://") + "/app"}},
     )
     assert {ended.outcome(step) for step in ended.steps} == {"failed"}
-    assert "401" in user.ok("logs", "last", "wrong") and PASSWORD not in ended.text
+    assert "401 Unauthorized: authentication required" in user.ok("logs", "last", "wrong")
+    assert PASSWORD not in ended.text
     assert ended.observed("unlisted")["refused"] == [host]
     assert "--network-allow" in user.ok("logs", "last", "private")
     assert not list(user.home.glob("registry/**/_manifests"))
+
+
+class ImmutableTags(BaseHTTPRequestHandler):
+    """Has every blob, and refuses a manifest as ECR does."""
+
+    def do_HEAD(self):
+        self.send_response(200)
+        self.end_headers()
+
+    def do_PUT(self):
+        self.rfile.read(int(self.headers["Content-Length"]))
+        self.send_response(400)
+        self.end_headers()
+        error = {"code": "TAG_INVALID", "message": "The image tag '1' already exists, and is immutable."}
+        self.wfile.write(json.dumps({"errors": [error]}).encode())
+
+
+def test_an_immutable_tag_is_named_as_the_reason(user):
+    with ThreadingHTTPServer(("127.0.0.1", 0), ImmutableTags) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        host = f"127.0.0.1:{server.server_port}"
+        ended = user.run({"push": {"to": f"{host}/app:1"}}, flags=["--network-allow", host])
+        server.shutdown()
+    assert ended.outcome() == "failed" and "already exists, and is immutable. (TAG_INVALID)" in ended.text
 
 
 def test_a_registry_needs_a_trusted_certificate(user, registry):
@@ -109,6 +136,7 @@ def test_a_registry_needs_a_trusted_certificate(user, registry):
         ([{"push": {"to": "team/app"}}], "is not HOST/REPOSITORY:TAG"),
         ([{"push": {"to": "r.test/app:a+b"}}], "is not a tag"),
         ([{"push": {"to": ["r.test/a", "r.test/b"]}}], "only in their tags"),
+        ([{"push": {"to": "r.test/a", "login": "host"}}], "`login` is `worker`, or"),
         ([{"push": {"to": "r.test/a"}, "run": "make"}], "cannot have `run`"),
         ([{"push": {"to": "r.test/a"}}, {"name": "c", "from": "s", "run": "true"}], "which only pushes"),
     ],

@@ -18,6 +18,7 @@ mod debug;
 mod events;
 mod excerpts;
 mod health;
+mod id_tokens;
 mod logs;
 pub mod openapi;
 mod outputs;

@@ -12,6 +12,7 @@ use longshore_service::results::Format;
 use longshore_service::runs::Wanted;
 use longshore_service::submit::file::{Lists, Options};
 use longshore_wire::audit::AuditList;
+use longshore_wire::id_tokens::{CONFIGURATION_PATH, JsonWebKeySet, KEYS_PATH, OpenIdConfiguration};
 use longshore_wire::logs::event::LogEvent;
 use longshore_wire::logs::{LogExcerpt, LogLines, LogMatches, LogOutline, parts};
 use longshore_wire::outputs::OutputFileList;
@@ -41,8 +42,8 @@ use crate::page_query::Page;
 use crate::repositories::{self, deliveries, reruns};
 use crate::route::{Content, Route};
 use crate::{
-    audit, blobs, cleanup, debug, events, excerpts, health, outputs, passes, pipelines, policy, queue, repeat, reports,
-    results, retry, runs, secrets, steps, submit, tokens, webhooks, workers,
+    audit, blobs, cleanup, debug, events, excerpts, health, id_tokens, outputs, passes, pipelines, policy, queue,
+    repeat, reports, results, retry, runs, secrets, steps, submit, tokens, webhooks, workers,
 };
 
 const BYTES: Content = Content::Bytes("application/octet-stream");
@@ -104,6 +105,7 @@ fn of_runs() -> Vec<Route> {
         ),
         submit("/v3/runs", "submitRunV3", "Submit a resolved pipeline that uses keys added in 0.3.0"),
         submit("/v4/runs", "submitRunV4", "Submit a resolved pipeline that uses keys added in 0.4.0"),
+        submit("/v5/runs", "submitRunV5", "Submit a resolved pipeline that uses keys added in 0.5.0"),
         Route::new(Method::GET, "/v1/runs", &[Read], runs::list)
             .named("listRuns", "List runs, newest first")
             .query::<Wanted>()
@@ -418,6 +420,15 @@ fn of_accounts() -> Vec<Route> {
         Route::new(Method::DELETE, "/v1/secrets/{name}", &[Secrets], secrets::remove)
             .named("removeSecret", "Remove a secret")
             .answers(204, "It is removed.", None),
+        Route::new(Method::GET, CONFIGURATION_PATH, &[], id_tokens::configuration)
+            .named("getOpenIdConfiguration", "Describe the issuer of the steps' ID tokens")
+            .json::<OpenIdConfiguration>(200, "The discovery document of OpenID Connect."),
+        Route::new(Method::GET, KEYS_PATH, &[], id_tokens::keys)
+            .named("getSigningKeys", "Get the public keys that verify the steps' ID tokens")
+            .json::<JsonWebKeySet>(200, "The list is empty if the coordinator has no key for secrets."),
+        Route::new(Method::POST, "/v1/signing-keys/rotate", &[Admin], id_tokens::replace_keys)
+            .named("rotateSigningKeys", "Replace the keys that sign ID tokens, and invalidate all such tokens")
+            .json::<JsonWebKeySet>(200, "The new public key."),
     ]
 }
 

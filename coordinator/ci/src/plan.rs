@@ -154,14 +154,15 @@ impl Watcher<'_> {
         {
             step.group = scoped(&step.group, &own);
         }
-        if trigger.is_fork() || trigger.is_dependabots() || self.gets_limited_secret(pipeline).await? {
+        let is_untrusted = trigger.is_fork() || trigger.is_dependabots();
+        if is_untrusted || acts_for_repository(pipeline) || self.gets_limited_secret(pipeline).await? {
             scope_caches(pipeline, &own);
         }
         Ok(())
     }
 
     async fn gets_limited_secret(&self, pipeline: &Pipeline) -> Result<bool, ServiceError> {
-        let secrets = pipeline.steps.iter().flat_map(|step| &step.spec.features.secrets);
+        let secrets = pipeline.secrets().filter(|secret| secret.is_stored());
         for name in secrets.map(|secret| &secret.name).collect::<BTreeSet<_>>() {
             let key = SecretKey { tenant: &self.repository.tenant, name };
             let rule = self.service.store.get::<SecretRules>(key).await?;
@@ -171,6 +172,14 @@ impl Watcher<'_> {
         }
         Ok(false)
     }
+}
+
+/// Whether a step that can run gets an ID token or a worker's login. Steps that are already skipped do not count, so
+/// that a pull request keeps the shared caches if its pipeline deploys only from `main`.
+fn acts_for_repository(pipeline: &Pipeline) -> bool {
+    let disabled = pipeline.disabled_steps();
+    let enabled = pipeline.steps.iter().filter(|step| !disabled.contains(&step.name));
+    enabled.flat_map(|step| &step.spec.features.secrets).any(|secret| !secret.is_stored())
 }
 
 /// If the commit's content caused the failure, converts the failure into a result that is shown to the commit's author.

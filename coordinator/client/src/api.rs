@@ -16,6 +16,7 @@ use longshore_protocol::policy::Policy;
 use longshore_protocol::secret::SecretValue;
 use longshore_protocol::{Attempt, BlobHash, RunId, StepName, WorkerId};
 use longshore_wire::audit::AuditList;
+use longshore_wire::id_tokens::JsonWebKeySet;
 use longshore_wire::logs::LogExcerpt;
 use longshore_wire::reports::RunTests;
 use longshore_wire::retention::{Garbage, ListedSnapshot, SnapshotList};
@@ -247,6 +248,11 @@ impl Client {
     /// Revokes a token. The id must consist of hex digits.
     pub async fn revoke_token(&self, id: &str) -> Result<(), ClientError> {
         self.send(Request::new(Method::DELETE, format!("/v1/tokens/{id}"))).await.map(drop)
+    }
+
+    /// Replaces the keys that sign the ID tokens of steps, and returns the new public key.
+    pub async fn rotate_signing_keys(&self) -> Result<JsonWebKeySet, ClientError> {
+        self.fetch(Request::post("/v1/signing-keys/rotate")).await.map_err(|error| error.or_too_old("ID tokens"))
     }
 
     /// The snapshots on the fleet's hosts.

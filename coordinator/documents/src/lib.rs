@@ -1,8 +1,11 @@
-//! The state that is not in the journal, because no scheduling decision depends on it: [`accounts`], [`repositories`],
-//! [`sandboxes`] and [`webhooks`]. [`secrets`] encrypts values before they are stored.
+//! The state that is not in the journal, because no scheduling decision depends on it: [`accounts`], the [`policy`],
+//! [`repositories`], [`sandboxes`], [`webhooks`], and the keys of [`id_tokens`]. [`secrets`] encrypts values before they
+//! are stored.
 
 pub mod accounts;
 pub mod equipment;
+pub mod id_tokens;
+pub mod policy;
 pub mod random;
 pub mod repositories;
 pub mod sandbox_summary;

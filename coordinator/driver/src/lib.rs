@@ -97,7 +97,7 @@ pub struct Shared {
     pub tick: Duration,
     /// How long a worker's lease lasts without a heartbeat.
     pub lease: Duration,
-    /// The address of the web UI, for the links in messages.
+    /// The address of the web UI, for the links in messages. It is also the issuer of ID tokens.
     pub url: String,
     /// Whether webhook deliveries are sent. If not, they stay in their queues.
     pub deliver_webhooks: bool,

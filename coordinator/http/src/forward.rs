@@ -8,6 +8,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use longshore_service::caller::Caller;
 use longshore_service::{Service, ServiceError};
+use longshore_wire::id_tokens::KEYS_PATH;
 use longshore_wire::transport::{BODY_BYTES_MAX, DELIVERY_BYTES_MAX};
 
 use crate::body_limit;
@@ -28,7 +29,10 @@ pub async fn forward(State(forwarder): State<Option<Forwarder>>, request: Reques
     let Some(forwarder) = forwarder else { return next.run(request).await };
     let service = &forwarder.service;
     let needs_leader = match request.uri().path() {
-        "/v1/workers" | "/v1/queue" | "/v1/capabilities" | "/v1/snapshots" | "/queue" | "/signed-in" => true,
+        // A request for the signing keys adds a key if one is due.
+        "/v1/workers" | "/v1/queue" | "/v1/capabilities" | "/v1/snapshots" | "/queue" | "/signed-in" | KEYS_PATH => {
+            true
+        }
         // With `--strict-workers`, only the leader knows whether a worker may begin an upload, and which blobs it may
         // read.
         "/v1/blobs/uploads" => service.strict_workers,
@@ -62,8 +66,10 @@ pub async fn forward(State(forwarder): State<Option<Forwarder>>, request: Reques
     };
     match sent {
         Ok(answer) => {
-            let is_submit =
-                matches!(parts.uri.path(), "/v1/runs" | "/v2/runs" | "/v3/runs" | "/v4/runs" | "/v1/pipelines");
+            let is_submit = matches!(
+                parts.uri.path(),
+                "/v1/runs" | "/v2/runs" | "/v3/runs" | "/v4/runs" | "/v5/runs" | "/v1/pipelines"
+            );
             if let Some(caller) = parts.extensions.get::<Caller>().filter(|_| is_submit && answer.status().is_success())
             {
                 service.uploads.release_all(&caller.grant.tenant);

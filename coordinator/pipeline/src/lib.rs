@@ -69,6 +69,7 @@ pub use actions_workflow::{WorkflowJob, workflow_jobs};
 pub use deferred::{Axis, ComputedMatrix, Deferred, Known, Part, Template};
 pub use diagnostic::{Diagnostic, PipelineErrors};
 pub use features::pull::pull_policy;
+pub use features::secrets::ID_TOKEN_LIFETIME_MS_MAX;
 pub use features::split::without_part;
 pub use file::json_schema;
 pub use json_members::{json_items, json_members};

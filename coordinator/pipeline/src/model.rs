@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use longshore_protocol::capabilities::{Capabilities, Capability};
-use longshore_protocol::features::Build;
+use longshore_protocol::features::{Build, SecretUse};
 use longshore_protocol::job::{Delta, Source, StepSpec};
 use longshore_protocol::serialize::is_default;
 use longshore_protocol::{Blob, BlobHash, StepName};
@@ -280,6 +280,16 @@ impl Pipeline {
         self.steps.iter().filter_map(|step| step.for_each.as_deref()).any(ForEach::is_beyond_third_release)
             || self.steps.iter().any(|step| step.only_files().is_some())
             || !Capabilities::of_third_release().covers(self.needs())
+    }
+
+    /// Whether the pipeline uses a feature that a coordinator of 0.4.0 would misread.
+    pub fn is_beyond_fourth_release(&self) -> bool {
+        !self.secrets().all(SecretUse::is_stored)
+    }
+
+    /// The secrets of all steps.
+    pub fn secrets(&self) -> impl Iterator<Item = &SecretUse> {
+        self.steps.iter().flat_map(|step| &step.spec.features.secrets)
     }
 
     /// Whether the pipeline uses keys added in 0.3.0 that only the coordinator needs to understand.

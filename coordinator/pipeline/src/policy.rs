@@ -11,9 +11,11 @@ use crate::deferred::Part;
 use crate::diagnostic::{Diagnostic, Diagnostics, PipelineErrors};
 use crate::file::texts::{Texts, without_mark};
 use crate::file::{keys, shape};
+use crate::limits::Check;
 use crate::model::{Parent, Pipeline, PlannedStep};
 use crate::normalize::normalized;
 use crate::syntax::tree::{self, Node};
+use crate::triggers::Patterns;
 
 /// The maximum number of violations that are reported. People do not read more.
 const BREACHES_MAX: usize = 20;
@@ -44,9 +46,10 @@ fn read(text: &str, diagnostics: &mut Diagnostics) -> Option<Policy> {
     }
     let root = tree::parse(text, diagnostics)?;
     let value = shape::check(&root, &schema(), "the policy", diagnostics)?;
-    let mut of_runners = root.get("runners").map_or_default(crate::runner_policy::checks);
+    let mut checks = root.get("runners").map_or_default(crate::runner_policy::checks);
+    checks.extend(root.get("worker_logins").map_or_default(Node::items).iter().flat_map(grant_checks));
     // A value of the wrong kind already has its error.
-    of_runners.retain(|(_, node)| !diagnostics.has_error_at(node.head().start));
+    checks.retain(|(_, node)| !diagnostics.has_error_at(node.head().start));
     let mut check = |checked: Result<(), String>, span| {
         checked.map_err(|message| diagnostics.add(Diagnostic::new(message).at(span, "invalid value"))).ok()
     };
@@ -58,12 +61,29 @@ fn read(text: &str, diagnostics: &mut Diagnostics) -> Option<Policy> {
             check(PoolRules::check_pattern(pattern.text()), pattern.span.clone());
         }
     }
-    for (checked, node) in of_runners {
+    for (checked, node) in checks {
         check(checked, node.span.clone());
     }
     let policy = Policy::deserialize(value);
     check(policy.as_ref().map(drop).map_err(ToString::to_string), root.head());
     policy.ok()
+}
+
+/// The nodes of one entry of `worker_logins`, each with the result of its check.
+fn grant_checks(grant: &Node) -> Vec<(Check, &Node)> {
+    let list = |key| grant.get(key).map_or_default(Node::items);
+    let refs: Vec<_> = list("branches").iter().chain(list("tags")).collect();
+    let has_refs = if refs.is_empty() { Err("name the `branches` or `tags` that may push".to_owned()) } else { Ok(()) };
+    let of_images = list("images").iter().map(|node| (check_image_repository(node.text()), node));
+    let of_refs = refs.into_iter().map(|node| (Patterns::check_glob(node.text()), node));
+    of_images.chain(of_refs).chain([(has_refs, grant)]).collect()
+}
+
+fn check_image_repository(pattern: &str) -> Check {
+    match pattern.rsplit_once('/') {
+        Some((_, last)) if !last.contains(':') => PoolRules::check_pattern(pattern),
+        _ => Err(format!("`{pattern}` must be HOST/REPOSITORY, without a tag")),
+    }
 }
 
 fn schema() -> serde_json::Value {

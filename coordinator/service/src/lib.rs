@@ -10,7 +10,7 @@
 //! * Starting runs: [`blobs`] receives uploads, [`policy`] checks pipelines, and [`submit`] accepts them.
 //! * Existing runs: [`runs`] finds, cancels, retries and approves them. [`results`] reads their data rows, [`reports`]
 //!   reads their test reports, and [`debug`] starts debug sessions.
-//! * Administration: `workers`, `queue`, [`secrets`], `webhooks` and `cleanup`.
+//! * Administration: `workers`, `queue`, [`secrets`], `id_tokens`, `webhooks` and `cleanup`.
 //! * Shared helpers: `error`, [`paging`] and [`warnings`].
 
 pub mod audit;
@@ -19,6 +19,7 @@ pub mod caller;
 mod cleanup;
 pub mod debug;
 mod error;
+mod id_tokens;
 pub mod paging;
 mod passes;
 pub mod policy;

@@ -1,31 +1,19 @@
 //! Stores the operator's policy, and checks pipelines against it.
 
 use longshore_core::journal::Entry;
+use longshore_documents::policy::CurrentPolicy;
 use longshore_driver::feed::Subject;
 use longshore_pipeline::{Pipeline, StepBreach, breaches, parse_policy};
 use longshore_protocol::policy::{FORK_TENANTS, Policy};
 use longshore_protocol::process::{blocking, watch};
 use longshore_protocol::{Epoch, RunId};
-use longshore_storage::store::documents::{Collection, Kind};
+use longshore_storage::store::documents::Collection as _;
 use longshore_wire::audit::Action;
 use parking_lot::Mutex;
 
 use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::service::Service;
-
-/// The policy, which is a single document.
-struct CurrentPolicy;
-
-impl Collection for CurrentPolicy {
-    const KIND: Kind = Kind::Policy;
-    type Value = Policy;
-    type Key<'a> = ();
-
-    fn id((): ()) -> String {
-        "current".to_owned()
-    }
-}
 
 /// The leader's copy of the policy. Every worker asks for the policy twice a minute, and every submission needs it.
 ///

@@ -16,7 +16,7 @@ use longshore_storage::logs::chunks::ChunkFiles;
 use longshore_storage::logs::excerpt::Excerpts;
 use longshore_storage::store::Store;
 use longshore_storage::store::documents::DocumentChanges;
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{Mutex, Semaphore, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use crate::error::ServiceError;
@@ -55,6 +55,8 @@ pub struct Service {
     pub(crate) planning: Arc<Semaphore>,
     pub(crate) recent_queue: RecentQueue,
     pub(crate) policy_copy: PolicyCopy,
+    /// Held while the keys of ID tokens are changed.
+    pub(crate) key_rotation: Mutex<()>,
     /// The connection to the driver. It is `None` when the service only reads the database file of a past run.
     pub live: Option<Live>,
 }
@@ -102,6 +104,7 @@ impl Service {
             planning: Arc::new(Semaphore::new(PLANNING_MAX)),
             recent_queue: RecentQueue::default(),
             policy_copy: PolicyCopy::default(),
+            key_rotation: Mutex::default(),
             live: None,
         }
     }

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use axum::body::Body;
 use axum::http::{Method, Request, StatusCode};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use longshore_coordinator::Config;
 use longshore_documents::accounts::Tokens;
 use longshore_documents::secrets::{SecretSource, SecretsKey};
@@ -26,7 +28,15 @@ async fn send(fleet: &Fleet, token: &str, method: Method, name: &str, value: &[u
 
 /// The response that a worker gets for a step that needs the secret `TOKEN`.
 async fn answer(fleet: &Fleet, worker: &mut ScriptedWorker) -> Result<BTreeMap<String, String>, String> {
-    fleet.submitted("name: p\nsteps:\n  - {name: publish, image: busybox, run: echo, secrets: [TOKEN]}\n").await;
+    answer_for(fleet, worker, "TOKEN").await
+}
+
+async fn answer_for(
+    fleet: &Fleet,
+    worker: &mut ScriptedWorker,
+    secret: &str,
+) -> Result<BTreeMap<String, String>, String> {
+    fleet.submitted(&format!("name: p\nsteps:\n- {{name: a, image: busybox, run: echo, secrets: [{secret}]}}\n")).await;
     let job = worker.next_job().await;
     worker.started(&job).await;
     let is_answer = |control: &Control| matches!(control, Control::Secrets { claim, .. } if claim.run == job.run);
@@ -53,6 +63,38 @@ async fn p29_the_owner_gets_the_last_value_sealed_or_learns_why_there_is_none() 
     fleet.configure = |config| config.secrets = SecretSource::Stored(SecretsKey::new(&[b'x'; 32]).unwrap());
     fleet.restart().await;
     assert!(answer(&fleet, &mut worker).await.unwrap_err().contains("under another --secrets-key"));
+}
+
+/// Whether a token's header names the first published key.
+async fn has_published_key(fleet: &Fleet, token: &str) -> bool {
+    let header: Value = serde_json::from_slice(&BASE64.decode(token.split('.').next().unwrap()).unwrap()).unwrap();
+    header["kid"] == fleet.get("/.well-known/jwks").await.1["keys"][0]["kid"]
+}
+
+#[tokio::test]
+async fn the_keys_of_id_tokens_outlive_a_restart_but_not_a_rotation_or_their_own_key() {
+    const ID: &str = "{name: ID, audience: cloud}";
+    let mut fleet = Fleet::start().await;
+    let mut worker = ScriptedWorker::join(&fleet, "a").await;
+    assert!(answer_for(&fleet, &mut worker, ID).await.unwrap_err().ends_with("without --secrets-key"));
+    assert_eq!(fleet.get("/.well-known/jwks").await.1["keys"].to_string(), "[]");
+
+    fleet.stop().await;
+    fleet.configure = with_key;
+    fleet.restart().await;
+    let first = answer_for(&fleet, &mut worker, ID).await.unwrap().remove("ID").unwrap();
+    fleet.stop().await;
+    fleet.restart().await;
+    assert!(has_published_key(&fleet, &first).await);
+    assert_eq!(fleet.post("/v1/signing-keys/rotate", &Value::Null).await.0, StatusCode::OK);
+    let second = answer_for(&fleet, &mut worker, ID).await.unwrap().remove("ID").unwrap();
+    assert!(has_published_key(&fleet, &second).await && !has_published_key(&fleet, &first).await);
+
+    fleet.stop().await;
+    fleet.configure = |config| config.secrets = SecretSource::Stored(SecretsKey::new(&[b'x'; 32]).unwrap());
+    fleet.restart().await;
+    let third = answer_for(&fleet, &mut worker, ID).await.unwrap().remove("ID").unwrap();
+    assert!(has_published_key(&fleet, &third).await && !has_published_key(&fleet, &second).await);
 }
 
 #[tokio::test]

@@ -46,6 +46,7 @@ pub enum Action {
     Start,
     Approve,
     ClearCaches,
+    RotateSigningKeys,
     /// An action that only a later version knows.
     #[serde(other)]
     Unknown,

@@ -4,6 +4,7 @@
 
 pub mod audit;
 pub mod format;
+pub mod id_tokens;
 pub mod logs;
 pub mod outputs;
 pub mod problem;

@@ -22,7 +22,9 @@ impl SubmitRequest {
     /// Returns the oldest version of the submit route that supports all features of this pipeline. A coordinator that
     /// is too old for those features lacks the route, so it rejects the request instead of silently ignoring them.
     pub fn path(&self) -> &'static str {
-        if self.pipeline.is_beyond_third_release() {
+        if self.pipeline.is_beyond_fourth_release() {
+            "/v5/runs"
+        } else if self.pipeline.is_beyond_third_release() {
             "/v4/runs"
         } else if self.pipeline.is_beyond_second_release() {
             "/v3/runs"

@@ -87,6 +87,8 @@ pub(crate) enum TokenCommand {
         /// Id of the token, as `longshore token list` shows it
         id: String,
     },
+    /// Replace the keys that sign the ID tokens of steps, and so invalidate all of those tokens
+    RotateSigningKeys,
 }
 
 #[derive(Args, Debug)]

@@ -1,4 +1,5 @@
-//! `longshore token add NAME`, `list`, `revoke ID`: the tokens of a fleet.
+//! `longshore token add NAME`, `list`, `revoke ID`: the tokens of a fleet. `rotate-signing-keys` concerns the ID tokens
+//! of its steps.
 
 use longshore_client::ClientError;
 use longshore_wire::tokens::{TokenInfo, TokenRequest};
@@ -44,6 +45,13 @@ pub(super) async fn run(args: TokenArgs, output: Output) -> Result<u8, Failure> 
             match output {
                 Output::Json => json::line("token_revoked", &json!({ "id": id })),
                 Output::Text => format!("token {id} is revoked\n"),
+            }
+        }
+        TokenCommand::RotateSigningKeys => {
+            let keys = client.rotate_signing_keys().await?;
+            match output {
+                Output::Json => json::line("signing_keys", &keys),
+                Output::Text => "ID tokens are signed with a new key, and the old keys are retired\n".to_owned(),
             }
         }
     };

@@ -36,8 +36,7 @@ pub(crate) fn stored(key: Option<&Path>) -> Result<SecretSource, Failure> {
 /// fails only the step that needs it, because that step may never run.
 pub(crate) fn given(pipeline: &Pipeline, file: Option<&Path>) -> Result<SecretSource, Failure> {
     let mut in_file = unless_empty(file).map(read_secrets).transpose()?.unwrap_or_default();
-    let names: BTreeSet<_> =
-        pipeline.steps.iter().flat_map(|step| &step.spec.features.secrets).map(|secret| &secret.name).collect();
+    let names: BTreeSet<_> = pipeline.secrets().filter(|it| it.is_stored()).map(|secret| &secret.name).collect();
     let mut secrets = BTreeMap::new();
     for name in names {
         let wrong = |reason: &str| Failure::input(format!("the secret {name}: {reason}"));

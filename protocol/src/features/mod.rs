@@ -36,7 +36,7 @@ pub use self::rows::{
     UNSCORED_VALUE,
 };
 pub use self::sandboxes::{KeptFiles, Member, ReadOnlyRoot, Sandbox, VolumeMount};
-pub use self::secrets::SecretUse;
+pub use self::secrets::{SecretOrigin, SecretUse};
 pub use self::services::{Probe, Service};
 pub use self::shape::Shape;
 pub use self::sources::{EarlierUpdate, TrackedSources};
@@ -139,7 +139,15 @@ impl Features {
             .with_if(self.push.is_some(), Capability::Push)
             .with_if(self.split.is_some(), Capability::Split)
             .with_if(!self.members().is_empty(), Capability::EquippedSandboxes)
-            .with_if(self.members().iter().any(Member::is_confined), Capability::Confinement)
+            .with_if(
+                self.members().iter().any(Member::is_confined) || self.uses_worker_login(),
+                Capability::Confinement,
+            )
+    }
+
+    /// Whether the step pushes with its worker's own login at the registry.
+    pub fn uses_worker_login(&self) -> bool {
+        self.secrets.iter().any(|secret| secret.origin == SecretOrigin::WorkerLogin)
     }
 
     /// Whether the step has its own Docker Engine.

@@ -12,7 +12,7 @@ use crate::pull::split_registry;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ImagePush {
-    /// The user name for the registry. Without one the push is anonymous.
+    /// The user name for the registry. Without one the push is anonymous, unless it uses its worker's login.
     pub login: Option<String>,
     /// Replaces the image's `ENTRYPOINT`, and removes its `CMD`.
     pub entrypoint: Option<Vec<String>>,

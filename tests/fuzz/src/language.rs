@@ -18,7 +18,7 @@ pub(crate) fn pipeline(bytes: &[u8]) {
     drop((to_text(&sent), to_dot(&sent)));
     let strict = Policy {
         pools: [("*".to_owned(), PoolRules { images: Some(Vec::new()), ..PoolRules::default() })].into(),
-        runners: None,
+        ..Policy::default()
     };
     drop(format!("{:#}", locate("pipeline.yaml", &text, &breaches(&strict, "tenant", &sent))));
 }

@@ -59,20 +59,22 @@ async fn execute(request: RequestBuilder, sent: &watch::Sender<u64>) -> Result<R
 
 /// Turns every status but a success into an error.
 pub(super) fn check(answer: Response) -> Result<Response, RemoteError> {
+    if answer.status().is_success() { Ok(answer) } else { Err(failure(&answer)) }
+}
+
+/// The error for a response that is no success.
+pub(super) fn failure(answer: &Response) -> RemoteError {
     let status = answer.status();
-    if status.is_success() {
-        return Ok(answer);
-    }
     let reason = format!("{} answers with {status}", server(answer.url()));
-    Err(match status.as_u16() {
+    match status.as_u16() {
         404 => RemoteError::Missing(reason),
         // 401 is retried too, because a token might have expired during the request.
         401 | 408 | 429 | 500 | 502..=504 => {
-            let wait = header(&answer, &RETRY_AFTER).and_then(|text| retry_after(text, wall_ms()));
+            let wait = header(answer, &RETRY_AFTER).and_then(|text| retry_after(text, wall_ms()));
             RemoteError::Transient { reason, wait: wait.unwrap_or_default() }
         }
         _ => RemoteError::Refused(reason),
-    })
+    }
 }
 
 /// Whether the response to a HEAD request says that the blob exists.
@@ -85,11 +87,16 @@ pub(super) fn exists(answer: Response) -> Result<bool, RemoteError> {
 
 /// The body of a successful response.
 pub(super) fn download(answer: Response) -> Result<Download, RemoteError> {
+    check(answer).map(body)
+}
+
+/// The body of a response, whatever its status.
+pub(super) fn body(answer: Response) -> Download {
     let next = |mut answer: Response| async move {
         let piece = timeout(SILENCE_MAX, answer.chunk()).await.map_err(|_| silent(answer.url(), SILENCE_MAX))?;
         Ok(piece.map_err(|error| broken(answer.url(), error))?.map(|piece| (piece, answer)))
     };
-    Ok(stream::try_unfold(check(answer)?, next).boxed())
+    stream::try_unfold(answer, next).boxed()
 }
 
 pub(super) fn header<'a>(answer: &'a Response, name: &HeaderName) -> Option<&'a str> {

@@ -41,6 +41,11 @@ impl RemoteError {
     pub(crate) fn transient(reason: String) -> Self {
         Self::Transient { reason, wait: Duration::ZERO }
     }
+
+    fn reason_mut(&mut self) -> &mut String {
+        let (Self::Missing(reason) | Self::Transient { reason, .. } | Self::Refused(reason)) = self;
+        reason
+    }
 }
 
 /// A blob to upload. It can be read again for each try.

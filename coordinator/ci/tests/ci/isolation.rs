@@ -1,8 +1,11 @@
 //! What keeps the runs of forks, of Dependabot and of protected branches apart from other runs.
 
+use longshore_core::view::RunSummary;
 use longshore_documents::repositories::scope::scoped;
 use longshore_memory_fleet::{Answer, Method};
 use longshore_pipeline::Pipeline;
+use longshore_protocol::Outcome;
+use serde_json::json;
 
 use crate::world::{FILE, World};
 
@@ -48,6 +51,54 @@ async fn dependabot_and_a_branch_that_gets_a_limited_secret_have_their_own_cache
         let pipeline = world.pipeline(&world.push(branch, &[(FILE, file)]).await).await;
         assert_eq!(scope(&pipeline), is_scoped.then_some(&*format!("{}:refs/heads/{branch}", world.id)));
     }
+    world.fleet.check_and_stop().await;
+}
+
+#[tokio::test]
+async fn a_run_has_its_own_caches_if_a_step_that_can_run_acts_for_the_repository() {
+    let world = World::gitea().await;
+    for keys in ["run: 'true', secrets: [{name: ID, audience: cloud}]", "push: {to: r.test/app, login: worker}"] {
+        let step = format!("{{name: a, image: i, when: git.branch == 'main', {keys}}}");
+        let file = format!("{{name: ci, on: push, steps: [{step}]}}");
+        for (branch, is_scoped) in [("main", true), ("topic", false)] {
+            let pipeline = world.pipeline(&world.push(branch, &[(FILE, &file)]).await).await;
+            assert_eq!(scope(&pipeline), is_scoped.then_some(&*format!("{}:refs/heads/{branch}", world.id)));
+        }
+    }
+    world.fleet.check_and_stop().await;
+}
+
+#[tokio::test]
+async fn no_other_run_can_build_an_image_under_the_name_that_a_scoped_run_uses() {
+    let world = World::gitea().await;
+    let file = "{name: ci, on: push, steps: [{name: a, image: {build: app}, run: 'true', secrets: [{name: ID, audience: a}]}]}";
+    let mut names = Vec::new();
+    for branch in ["main", "topic"] {
+        let event = world.push(branch, &[(FILE, file), ("app/Dockerfile", "FROM scratch\n")]).await;
+        let mut pipeline = world.pipeline(&event).await;
+        names.extend(pipeline.builds().map(|build| build.reference("default")));
+        pipeline.labels.clear();
+        pipeline.steps[0].spec.env.clear();
+        world
+            .fleet
+            .post("/v5/runs", &json!({ "pipeline": pipeline }))
+            .await
+            .assert_error(422, "BUILDKIT_CACHE_MOUNT_NS");
+    }
+    assert_ne!(names[0], names[1]);
+    world.fleet.check_and_stop().await;
+}
+
+#[tokio::test]
+async fn a_removed_repositorys_runs_get_no_more_tokens() {
+    let world = World::gitea().await;
+    let file = "{name: ci, on: push, steps: [{name: a, image: i, run: 'true', secrets: [{name: ID, audience: a}]}]}";
+    let first = world.run(&world.push("main", &[(FILE, file)]).await).await;
+    assert_eq!(first.steps[0].outcome, Some(Outcome::Passed));
+    world.fleet.delete(&world.path("")).await.ok();
+    let repeated: RunSummary = world.ask(first.summary.run, "repeat").await.ok().parse();
+    let outcome = world.fleet.settled(repeated.run).await.steps.remove(0).outcome;
+    assert!(matches!(&outcome, Some(Outcome::Error { reason }) if reason.contains("was removed")), "{outcome:?}");
     world.fleet.check_and_stop().await;
 }
 

@@ -61,15 +61,20 @@ impl Core {
     pub(super) fn grant_secrets(&self, sender: Sender, claim: &AttemptId, out: &mut Decision) {
         let Ownership::Owner(attempt) = self.state.ownership(sender.worker, claim) else { return };
         let run = &self.state.runs[&attempt.run];
-        let secrets = &run.planned(attempt.step).spec.features.secrets;
-        if let Some(key) = self.state.workers[sender.worker].hello.key.as_ref().filter(|_| !secrets.is_empty()) {
+        if !run.planned(attempt.step).spec.features.secrets.is_empty()
+            && let Some(key) = &self.state.workers[sender.worker].hello.key
+            && let Some(accepted_at) = self.state.attempt(attempt).accepted_at
+            && let Ok(spec) = spec_of(run, attempt.step)
+        {
             out.secrets.push(SecretsWanted {
                 worker: sender.worker.clone(),
                 incarnation: sender.incarnation,
                 key: key.clone(),
                 claim: claim.clone(),
                 tenant: run.tenant.to_string(),
-                names: secrets.iter().map(|secret| secret.name.clone()).collect(),
+                accepted_at,
+                step: run.planned(attempt.step).name.clone(),
+                spec: Box::new(spec),
             });
         }
     }

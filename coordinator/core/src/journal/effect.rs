@@ -3,10 +3,12 @@
 
 use longshore_protocol::control::Control;
 use longshore_protocol::event::AttemptId;
-use longshore_protocol::job::Job;
+use longshore_protocol::job::{Job, StepSpec};
 use longshore_protocol::secret::PublicKey;
-use longshore_protocol::{Incarnation, PoolName, WorkerId};
+use longshore_protocol::{Incarnation, PoolName, StepName, WorkerId};
 use serde::{Deserialize, Serialize};
+
+use super::Millis;
 
 /// The queue that a job is put on.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -41,8 +43,12 @@ pub struct SecretsWanted {
     pub claim: AttemptId,
     /// The tenant that owns the secrets.
     pub tenant: String,
-    /// The names of the secrets.
-    pub names: Vec<String>,
+    /// When the worker accepted the attempt.
+    pub accepted_at: Millis,
+    /// The name of the attempt's step.
+    pub step: StepName,
+    /// The step as its job has it, with the names of its secrets.
+    pub spec: Box<StepSpec>,
 }
 
 /// A message to publish. It stays in the outbox from the transaction that decided it until the broker confirms it.

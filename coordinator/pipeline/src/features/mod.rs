@@ -56,6 +56,9 @@ pub(crate) fn check(features: &Features) -> Check {
     if row.is_some() {
         return Err("`spec.extras.row` must be empty: the coordinator fills it from `for_each`".to_owned());
     }
+    if features.uses_worker_login() && push.as_ref().is_none_or(|push| push.login.is_some()) {
+        return Err("only a push without a login of its own can use its worker's login".to_owned());
+    }
     egress.iter().try_for_each(network::check)?;
     disk_bytes.map_or(Ok(()), shape::disk)?;
     outputs::check("outputs", outputs)?;

@@ -1,7 +1,7 @@
 //! The key `push`: the step pushes the image that it starts from, instead of running a command.
 
 use indexmap::IndexMap;
-use longshore_protocol::features::{ImagePush, SecretUse};
+use longshore_protocol::features::{ImagePush, SecretOrigin, SecretUse};
 use longshore_protocol::secret::check_secret_name;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -23,8 +23,8 @@ pub(crate) struct RawPush {
     #[expect(dead_code, reason = "the names are read with their places")]
     #[schemars(extend("examples" = [NAME_EXAMPLE], "items" = {"type": "string", "examples": [NAME_EXAMPLE]}))]
     to: Either<String, Vec<String>>,
-    /// The account at the registry. Without one the push is anonymous.
-    login: Option<RawLogin>,
+    /// The account at the registry, or `worker` for the worker's own login. Without one the push is anonymous.
+    login: Option<Either<String, RawLogin>>,
     /// Replaces the image's `ENTRYPOINT`, and removes its `CMD`.
     entrypoint: Option<Vec<Scalar>>,
     /// Replaces the image's `CMD`.
@@ -45,7 +45,7 @@ pub(crate) struct RawPush {
 /// An account at a registry.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[schemars(extend("examples" = [{"user": "bot", "secret": "REGISTRY_TOKEN"}]))]
+#[schemars(extend("examples" = [{"user": "bot", "secret": "REGISTRY_TOKEN"}, "worker"]))]
 struct RawLogin {
     /// The user name.
     user: Scalar,
@@ -64,9 +64,14 @@ pub(crate) fn read(
     let mut push = ImagePush::default();
     let mut secrets = Vec::new();
     if let Some((login, place)) = raw.login.as_ref().zip(node.get("login")) {
-        push.login = Some(reader.render(&login.user.0, place.get("user"), values)?);
-        let name = reader.checked(&login.secret, place.get("secret"), values, check_secret_name)?;
-        secrets.push(SecretUse { name, env: None, file: None });
+        let (name, origin) = match login {
+            Either::Short(word) => (reader.checked(word, Some(place), values, check_word)?, SecretOrigin::WorkerLogin),
+            Either::Long(login) => {
+                push.login = Some(reader.render(&login.user.0, place.get("user"), values)?);
+                (reader.checked(&login.secret, place.get("secret"), values, check_secret_name)?, SecretOrigin::Stored)
+            }
+        };
+        secrets.push(SecretUse { name, env: None, file: None, origin });
     }
     if let Some(words) = &raw.entrypoint {
         push.entrypoint = Some(reader.words(words, node.get("entrypoint"), values)?);
@@ -81,6 +86,11 @@ pub(crate) fn read(
         push.labels.insert(name.clone(), reader.render(&value.0, node.get("labels")?.get(name), values)?);
     }
     reader.check(check(&push), Some(node)).map(|()| (push, secrets))
+}
+
+fn check_word(login: &str) -> Check {
+    // The message does not quote the text, which may be a password.
+    if login == "worker" { Ok(()) } else { Err("`login` is `worker`, or `{user: NAME, secret: SECRET}`".to_owned()) }
 }
 
 pub(super) fn check(push: &ImagePush) -> Check {

@@ -10,6 +10,7 @@ use serde_json::Value as Json;
 
 use super::mismatches::{Subject, fits, kinds};
 use crate::expression::OPEN;
+use crate::features::secrets::check_lifetime;
 use crate::limits;
 use crate::retry::{Retry, RetryOn};
 use crate::rows::ROWS_MAX;
@@ -177,6 +178,7 @@ fn is_within_limits(key: &str, text: &str) -> bool {
         "backoff" => {
             duration_ms(text).and_then(|backoff_ms| limits::retry(&Retry { backoff_ms, ..Retry::default() })).is_ok()
         }
+        "lifetime" => duration_ms(text).and_then(check_lifetime).is_ok(),
         "memory" => size_bytes(text).and_then(limits::memory).is_ok(),
         "pool" => text.parse::<PoolName>().is_ok(),
         "allow" => text.parse::<HostPattern>().is_ok(),

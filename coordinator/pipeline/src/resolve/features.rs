@@ -34,7 +34,7 @@ impl Resolver<'_> {
         let shape = Shape { caches, sudo: step.sudo.or(defaults.sudo).unwrap_or_default(), ..shape };
         self.check(shape::check(&shape), of_caches)?;
         let secrets = secrets?;
-        self.check(secrets::check_variables(&secrets), of_secrets)?;
+        self.check(secrets::check_names(&secrets), of_secrets)?;
         self.check(secrets::check_outside(&secrets, &shape.caches), of_secrets)?;
         let entrypoint = step.entrypoint.unwrap_or_default();
         let fresh = step.fresh.or(defaults.fresh).unwrap_or_default();

@@ -42,6 +42,17 @@ impl Patterns {
         Self::new(patterns, Kind::Globs)
     }
 
+    /// Checks a new pattern for [`of_globs`](Self::of_globs).
+    ///
+    /// # Errors
+    /// The pattern is invalid, or its author expects the syntax of GitHub Actions.
+    pub fn check_glob(pattern: &str) -> Result<(), String> {
+        if pattern.contains("]+.") || pattern.ends_with("]+") {
+            return Err(format!("here `+` repeats nothing: for `{pattern}` write `*` instead, or `\\+` for a plus"));
+        }
+        Self::of_globs(&[pattern]).map(drop).map_err(|(_, reason)| reason)
+    }
+
     /// Compiles the patterns of a branch or tag filter.
     pub(crate) fn of_names(patterns: &[&str]) -> Result<Self, (usize, String)> {
         Self::new(patterns, Kind::Names)

@@ -417,14 +417,16 @@ fn the_docs_name_exactly_the_keys_of_the_schema() {
 #[test]
 fn every_example_in_the_docs_is_a_valid_pipeline() {
     let read = |page| fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(page)).unwrap();
-    let text =
-        ["../../README.md", "../../docs/tutorial.md", "../../docs/reference/pipeline.md", "../../docs/guides/push.md"]
-            .map(read)
-            .concat();
+    let pages = ["../README", "tutorial", "reference/pipeline", "guides/push", "guides/cloud-login"];
+    let text = pages.map(|page| read(format!("../../docs/{page}.md"))).concat();
     let examples: Vec<_> = text.split("```yaml\n").skip(1).map(|rest| rest.split("```").next().unwrap()).collect();
     assert!(!examples.is_empty());
     for example in examples {
-        plan(example);
+        if example.starts_with("pools:") {
+            pipeline::parse_policy("policy.yaml", example).unwrap();
+        } else {
+            plan(example);
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use futures_util::future::BoxFuture;
 use longshore_core::view::RunSummary;
 use longshore_documents::accounts::{SubmitKeys, Usage};
-use longshore_documents::repositories::scope::check_unscoped;
+use longshore_documents::repositories::scope::{check_unscoped, check_unscoped_builds};
 use longshore_driver::request::{Request, Submit, SubmitReply};
 use longshore_pipeline::{Pipeline, RowData, RowSource, SourceDir, breaches, validate};
 use longshore_protocol::features::Build;
@@ -125,6 +125,10 @@ impl Service {
         let run = ticket.run;
         // Validate on the server too, because third-party clients can send a pipeline that was never validated.
         validate(&pipeline).map_err(ServiceError::InvalidPipeline)?;
+        // The request for a sandbox chooses its builds too.
+        if !pipeline.labels.contains_key(REPOSITORY) {
+            check_unscoped_builds(&pipeline).map_err(ServiceError::InvalidPipeline)?;
+        }
         let limits = self.limits.of(tenant);
         let usage = Usage::of(&pipeline);
         if self.history.as_ref().is_some_and(|history| history.is_of_another_process(run)) {
@@ -165,6 +169,7 @@ impl Service {
         }
         let blobs = check_blobs(self, tenant, pipeline).await?;
         self.add_durations(tenant, pipeline).await?;
+        self.prepare_signing(pipeline).await?;
         Ok(blobs)
     }
 

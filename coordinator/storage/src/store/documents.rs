@@ -29,6 +29,8 @@ pub enum Kind {
     WorkerPass,
     /// The operator's rules for pools. There is only one such document.
     Policy,
+    /// The keys that sign ID tokens. There is only one such document. New in format 14.
+    SigningKeys,
     /// An entry of the audit log.
     Audit,
     /// The audit entry of a cancellation, stored under its run.

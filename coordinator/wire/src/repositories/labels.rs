@@ -63,6 +63,25 @@ pub fn repository_of(run: &RunSummary) -> Option<String> {
     run.labels.get(REPOSITORY).map(|name| id_of(name))
 }
 
+/// The branch or tag on whose behalf a run acts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TrustedRef<'a> {
+    /// A branch, by its short name.
+    Branch(&'a str),
+    /// A tag, by its short name.
+    Tag(&'a str),
+}
+
+impl<'a> TrustedRef<'a> {
+    /// `None` for a pull request, whose branch anybody can name, and for a run that no repository has started.
+    pub fn of(labels: &'a BTreeMap<String, String>) -> Option<Self> {
+        let label = |name| labels.get(name).map(String::as_str);
+        label(REPOSITORY)?;
+        label(EVENT).filter(|event| *event != EventName::PullRequest.word())?;
+        label(BRANCH).map(Self::Branch).or_else(|| label(TAG).map(Self::Tag))
+    }
+}
+
 impl Trigger {
     /// The event's branch, or its pull request's branch.
     pub fn branch(&self) -> Option<&str> {

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use longshore_pipeline::{EventName, Patterns};
+use longshore_pipeline::Patterns;
+use longshore_protocol::policy::LoginGrant;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::labels::{BRANCH, EVENT, REPOSITORY, TAG};
+use super::labels::{REPOSITORY, TrustedRef};
 
 /// The most patterns in a rule. There is a limit because the journal's writer compiles them whenever a step requests
 /// the secret.
@@ -32,24 +33,26 @@ impl SecretRule {
         if !(1..=PATTERNS_MAX).contains(&(self.branches.len() + self.tags.len())) {
             return Err(format!("a secret is limited to 1 to {PATTERNS_MAX} patterns of branches and tags"));
         }
-        if let Some(pattern) =
-            self.branches.iter().chain(&self.tags).find(|it| it.contains("]+.") || it.ends_with("]+"))
-        {
-            return Err(format!(
-                "in a secret's pattern `+` repeats nothing: for `{pattern}` write `*` instead, or `\\+` for a plus"
-            ));
-        }
+        self.branches.iter().chain(&self.tags).try_for_each(|pattern| Patterns::check_glob(pattern))?;
         compiled(&self.branches).and(compiled(&self.tags)).map(drop)
     }
 
     /// Whether the run with these labels gets the secret.
     pub fn allows(&self, labels: &BTreeMap<String, String>) -> bool {
-        let fits = |patterns: &[String], label| {
-            labels.get(label).is_some_and(|name| compiled(patterns).is_ok_and(|patterns| patterns.matches(name)))
+        let (patterns, name) = match TrustedRef::of(labels) {
+            Some(TrustedRef::Branch(name)) => (&self.branches, name),
+            Some(TrustedRef::Tag(name)) => (&self.tags, name),
+            None => return false,
         };
-        labels.get(REPOSITORY).is_some_and(|name| self.repository.as_ref().is_none_or(|only| only == name))
-            && labels.get(EVENT).is_some_and(|event| event != EventName::PullRequest.word())
-            && (fits(&self.branches, BRANCH) || fits(&self.tags, TAG))
+        self.repository.as_ref().is_none_or(|only| labels.get(REPOSITORY) == Some(only))
+            && compiled(patterns).is_ok_and(|patterns| patterns.matches(name))
+    }
+}
+
+/// A worker's login is limited to branches and tags like a secret.
+impl From<LoginGrant> for SecretRule {
+    fn from(LoginGrant { branches, tags, repository, .. }: LoginGrant) -> Self {
+        Self { branches, tags, repository }
     }
 }
 

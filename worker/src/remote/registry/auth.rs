@@ -10,6 +10,7 @@ use reqwest::header::{CONTENT_TYPE, HeaderValue};
 use reqwest::{Client, Url};
 use serde_json::Value;
 
+use super::errors;
 use crate::remote::{Content, RemoteError, collect, http};
 
 /// Builds the `Authorization` header for a `WWW-Authenticate` challenge, or returns `None` if there is nothing to
@@ -63,7 +64,8 @@ async fn token(
             (client.post(realm).header(CONTENT_TYPE, "application/x-www-form-urlencoded"), Some(form))
         }
     };
-    let body = match http::download(http::send(request, form.as_ref()).await?) {
+    let answer = http::send(request, form.as_ref()).await?;
+    let body = match errors::check(answer, login, None).await.map(http::body) {
         // Report a "not found" from the token service as a refusal, because it does not mean that the caller's blob is
         // missing.
         Err(RemoteError::Missing(reason)) => return Err(refused(&format!("at {reason}"))),

@@ -2,6 +2,7 @@
 
 mod address;
 mod auth;
+mod errors;
 
 use std::net::SocketAddr;
 
@@ -60,37 +61,54 @@ impl Registry {
     }
 
     pub(crate) async fn has_blob(&self, digest: &Digest) -> Result<bool, RemoteError> {
-        http::exists(self.call(Method::HEAD, self.address.url(&format!("blobs/{digest}")), None).await?)
+        let answer = self.call(Method::HEAD, self.address.url(&format!("blobs/{digest}")), None).await?;
+        // The answer to a `HEAD` has no body that could explain a refusal. The answer to the upload will have one.
+        if matches!(answer.status(), StatusCode::BAD_REQUEST | StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
+            return Ok(false);
+        }
+        http::exists(answer)
     }
 
     pub(crate) async fn get_blob(&self, digest: &Digest) -> Result<Download, RemoteError> {
-        http::download(self.call(Method::GET, self.address.url(&format!("blobs/{digest}")), None).await?)
+        self.expect_success(Method::GET, self.address.url(&format!("blobs/{digest}")), None).await.map(http::body)
     }
 
     pub(crate) async fn put_blob(&self, digest: &Digest, content: &Content) -> Result<(), RemoteError> {
         let url = self.address.url("blobs/uploads/");
         let nothing = Content::Memory(Bytes::new());
-        let begun = http::check(self.call(Method::POST, url, Some((BLOB_TYPE, &nothing))).await?)?;
+        let begun = self.expect_success(Method::POST, url, Some((BLOB_TYPE, &nothing))).await?;
         let url = http::header(&begun, &LOCATION).and_then(|location| begun.url().join(location).ok());
         let mut url =
             url.ok_or_else(|| RemoteError::Refused(format!("{} names no URL for an upload", self.address)))?;
         url.query_pairs_mut().append_pair("digest", &digest.to_string());
-        http::check(self.call(Method::PUT, url, Some((BLOB_TYPE, content))).await?).map(drop)
+        self.expect_success(Method::PUT, url, Some((BLOB_TYPE, content))).await.map(drop)
     }
 
     pub(crate) async fn get_manifest(&self, digest: &Digest) -> Result<Download, RemoteError> {
-        http::download(self.call(Method::GET, self.address.url(&format!("manifests/{digest}")), None).await?)
+        self.expect_success(Method::GET, self.address.url(&format!("manifests/{digest}")), None).await.map(http::body)
     }
 
     pub(crate) async fn put_manifest(&self, tag: &str, content: &Content) -> Result<(), RemoteError> {
         let url = self.address.url(&format!("manifests/{tag}"));
-        http::check(self.call(Method::PUT, url, Some((MANIFEST_TYPE, content))).await?).map(drop)
+        self.expect_success(Method::PUT, url, Some((MANIFEST_TYPE, content))).await.map(drop)
     }
 
     /// Deletes a manifest. Its blobs remain until the registry's garbage collection runs.
     pub(crate) async fn delete_manifest(&self, digest: &Digest) -> Result<(), RemoteError> {
         let url = self.address.url(&format!("manifests/{digest}"));
         http::exists(self.call(Method::DELETE, url, None).await?).map(drop)
+    }
+
+    /// Like [`call`](Self::call), but a refusal is an error with the registry's explanation.
+    async fn expect_success(
+        &self,
+        method: Method,
+        url: Url,
+        body: Option<(&str, &Content)>,
+    ) -> Result<Response, RemoteError> {
+        let answer = self.call(method, url, body).await?;
+        let authorization = self.authorization.lock().clone().map(|(value, _)| value);
+        errors::check(answer, self.login.as_ref(), authorization).await
     }
 
     /// Sends a request, and repeats it once if the registry challenges it. Other servers get no credentials, and their

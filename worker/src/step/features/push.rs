@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use longshore_engine::Engine;
-use longshore_engine::layers::{Digest, Login};
+use longshore_engine::layers::{Digest, Login, RegistryAccess};
 use longshore_protocol::event::Event;
 use longshore_protocol::features::{Egress, ImagePush, Outputs};
 use longshore_protocol::{InfraStage, Outcome, SnapshotId, tls};
@@ -48,11 +48,12 @@ async fn push<E: Engine>(context: &Context<E>, task: &mut Task, image: &str) -> 
     let egress = task.job.spec.features.egress.clone().unwrap_or(Egress::Allow(Vec::new()));
     let proxy = OwnProxy::open(egress, &context.config.egress, &context.engine.proxies()).await;
     let proxy = proxy.map_err(|error| infra(&error))?;
+    let access = access(context, task, &address).await?;
     task.note(&format!("pushing {repository}")).await;
     let work = async {
         tokio::select! {
             biased;
-            pushed = publish(context, task, image, address, &tags, &proxy) => Ok(pushed),
+            pushed = publish(context, task, image, address, access, &tags, &proxy) => Ok(pushed),
             error = proxy.serve() => Err(infra(&error)),
             () = sleep(Duration::from_millis(task.job.spec.timeout_ms)) => Err(End::of(Outcome::TimedOut)),
         }
@@ -74,20 +75,36 @@ async fn push<E: Engine>(context: &Context<E>, task: &mut Task, image: &str) -> 
     Ok(())
 }
 
+/// The login and the certificate authorities for a push. The host's own login is used only if the step asks for it.
+/// The step then has its secrets only if the coordinator has granted that (P29).
+async fn access<E: Engine>(context: &Context<E>, task: &Task, address: &Address) -> Result<RegistryAccess, End> {
+    let features = &task.job.spec.features;
+    // A credential helper is asked for each push, because its passwords expire.
+    let mut access = context.engine.registry_access(&address.host).await;
+    access.authorities.extend(format!("\n{}", tls::pem(&context.config.ca_certificates)).trim_end().bytes());
+    match task.secrets.first() {
+        Some(_) if features.uses_worker_login() => {
+            let reason = format!("worker {} has no login for {}; its log may say why", context.id, address.host);
+            access.login.as_ref().ok_or_else(|| End::infra(InfraStage::Exec, reason))?;
+        }
+        password => {
+            let user = features.push.as_ref().and_then(|push| push.login.clone());
+            access.login = user.zip(password).map(|(user, password)| Login::Password(user, password.value.clone()));
+        }
+    }
+    Ok(access)
+}
+
 async fn publish<E: Engine>(
     context: &Context<E>,
     task: &Task,
     image: &str,
     address: Address,
+    access: RegistryAccess,
     tags: &[String],
     proxy: &OwnProxy,
 ) -> Result<Digest, TransferError> {
     let push = task.job.spec.features.push.clone().unwrap_or_default();
-    let mut access = context.engine.registry_access(&address.host).await;
-    // The host's own login is never used for a step.
-    access.login =
-        push.login.clone().zip(task.secrets.first()).map(|(user, it)| Login::Password(user, it.value.clone()));
-    access.authorities.extend(format!("\n{}", tls::pem(&context.config.ca_certificates)).trim_end().bytes());
     let registry = Arc::new(Registry::behind(Some(proxy.address), address, access).await?);
     let gone = || TransferError::Damaged(format!("the Engine has no ordinary image {image}"));
     let image = context.engine.find_image(image).await?.filter(|it| it.ordinary_base.is_none()).ok_or_else(gone)?;

@@ -86,6 +86,7 @@ fn siblings(path: &str, key: &str, schema: &Json) -> Json {
         ("for_each", "range") | ("ready", "command" | "http") => json!({}),
         ("for_each", _) => json!({"file": "rows.csv"}),
         ("ready", _) => json!({"port": 80}),
+        ("secrets[]", "lifetime") => json!({"name": "ID", "audience": "cloud"}),
         ("cache", _) => json!({"files": ["lock"]}),
         _ => {
             let example = schema["examples"].as_array().into_iter().flatten().find(|example| example.is_object());

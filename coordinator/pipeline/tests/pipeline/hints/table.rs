@@ -212,6 +212,25 @@ fn hints_in_a_policy() {
 }
 
 #[test]
+fn a_grant_of_a_workers_login_names_repositories_and_refs() {
+    let parse =
+        |keys| pipeline::parse_policy("p.yaml", &format!("pools: {{}}\nworker_logins: [{{tenant: t, {keys}}}]"));
+    assert!(
+        parse("images: ['r.test:5000/team/*'], tags: ['v*']").unwrap().worker_logins[0]
+            .covers("t", "r.test:5000/team/a")
+    );
+    for (keys, words) in [
+        ("images: [r.test/app]", "name the `branches` or `tags`"),
+        ("images: ['r.test/app:1'], branches: [main]", "without a tag"),
+        ("images: [app], branches: [main]", "must be HOST/REPOSITORY"),
+        ("images: [r.test/app], branch: [main]", "did you mean `branches`?"),
+    ] {
+        let errors = format!("{:#}", parse(keys).unwrap_err());
+        assert!(errors.contains(words), "{errors}");
+    }
+}
+
+#[test]
 fn hints_in_a_compose_file() {
     let cases = [
         ("command: 'echo ${1}'", "write `$$`", "command: 'echo $${1}'"),

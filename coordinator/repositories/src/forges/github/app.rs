@@ -3,8 +3,7 @@
 
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
+use longshore_documents::id_tokens::JwtSigner;
 use longshore_protocol::process::wall_ms;
 use longshore_protocol::secret::SecretValue;
 use parking_lot::Mutex;
@@ -13,11 +12,6 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use tokio::time::Instant;
-use tokio_rustls::rustls::SignatureScheme;
-use tokio_rustls::rustls::crypto::ring::sign::any_supported_type;
-use tokio_rustls::rustls::pki_types::PrivateKeyDer;
-use tokio_rustls::rustls::pki_types::pem::PemObject as _;
-use tokio_rustls::rustls::sign::Signer;
 
 use crate::forges::budget::Purpose;
 use crate::forges::client::Client;
@@ -32,8 +26,7 @@ const TOKEN_USE: Duration = Duration::from_mins(45);
 
 pub(in crate::forges) struct App {
     id: String,
-    /// Signs with RS256, using the library that we already have for TLS.
-    signer: Box<dyn Signer>,
+    signer: JwtSigner,
     token: Mutex<Option<(SecretValue, Instant)>>,
 }
 
@@ -49,10 +42,8 @@ struct Issued {
 
 impl App {
     pub(super) fn new(id: String, pem: &SecretValue) -> Result<Self, String> {
-        let key = PrivateKeyDer::from_pem_slice(pem.0.as_bytes()).ok().and_then(|key| any_supported_type(&key).ok());
-        let signer = key.and_then(|key| key.choose_scheme(&[SignatureScheme::RSA_PKCS1_SHA256]));
-        let signer =
-            signer.ok_or("the App's key is not a private RSA key in PEM format; use the file that GitHub generated")?;
+        let signer = JwtSigner::new(pem, None)
+            .ok_or("the App's key is not a private RSA key in PEM format; use the file that GitHub generated")?;
         Ok(Self { id, signer, token: Mutex::default() })
     }
 
@@ -130,10 +121,6 @@ impl App {
     /// skew.
     fn own_token(&self) -> Result<SecretValue, ForgeError> {
         let now = wall_ms() / 1000;
-        let parts =
-            [json!({ "alg": "RS256", "typ": "JWT" }), json!({ "iss": self.id, "iat": now - 60, "exp": now + 480 })];
-        let signed = parts.map(|part| BASE64.encode(part.to_string())).join(".");
-        let signature = self.signer.sign(signed.as_bytes()).map_err(|error| ForgeError::Denied(error.to_string()))?;
-        Ok(SecretValue(format!("{signed}.{}", BASE64.encode(signature))))
+        self.signer.sign(&json!({ "iss": self.id, "iat": now - 60, "exp": now + 480 })).map_err(ForgeError::Denied)
     }
 }

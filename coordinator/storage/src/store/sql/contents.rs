@@ -9,7 +9,8 @@ use crate::store::{StoreError, count, from_json, sql};
 macro_rules! credentials {
     () => {
         "FROM documents WHERE kind IN
-         ('token', 'session', 'webhook', 'secret_rule', 'sign_in_app', 'repository', 'removed_repository', 'tip', 'overview')"
+         ('token', 'session', 'webhook', 'secret_rule', 'sign_in_app', 'signing_keys', 'repository',
+          'removed_repository', 'tip', 'overview')"
     };
 }
 
