@@ -42,7 +42,11 @@ def site(tmp_path):
 
 def test_the_policy_says_who_pushes_with_the_workers_login(gitea, site, tmp_path):
     def step(name):
-        return {"name": name.replace("/", "-"), "image": BUSYBOX, "push": {"to": f"{site.host}/{name}", "login": "worker"}}
+        return {
+            "name": name.replace("/", "-"),
+            "image": BUSYBOX,
+            "push": {"to": f"{site.host}/{name}", "login": "worker"},
+        }
 
     def outcomes(commit, context="ci (push)"):
         run = site.settled(app.status(commit, context)["target_url"].split("/")[-1])
