@@ -42,6 +42,11 @@ pub(super) fn parse(text: &str) -> Result<AMQPUri, BrokerError> {
     })?;
     uri.query.heartbeat = Some(HEARTBEAT_SECS);
     uri.query.frame_max.get_or_insert(FRAME_BYTES_MAX);
+    // RabbitMQ's operator and many hosted brokers end their addresses with a slash, and mean the default vhost. The
+    // parser takes that for a vhost without a name.
+    if uri.vhost.is_empty() {
+        uri.vhost.push('/');
+    }
     // Restore an IPv6 host. The parser supports only host names, and replaces an IPv6 address with localhost.
     if let Some(host) = ipv6_literal(text) {
         host.clone_into(&mut uri.authority.host);
@@ -89,6 +94,15 @@ mod tests {
             assert_eq!(shown_address(text).as_deref(), Some(shown), "{text}");
         }
         assert!(parse("amqp://[::1").is_err());
+    }
+
+    #[test]
+    fn a_slash_at_the_end_is_the_default_vhost() {
+        for (text, vhost) in
+            [("amqp://host:5672/", "/"), ("amqp://host/?frame_max=8192", "/"), ("amqp://host/ci", "ci")]
+        {
+            assert_eq!(parse(text).unwrap().vhost, vhost, "{text}");
+        }
     }
 
     #[test]
