@@ -84,6 +84,9 @@ pub struct Heartbeat {
     /// The coordinator's API refuses the worker's token, so it takes no jobs.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub token_refused: bool,
+    /// This is the last heartbeat of a process that was told to stop, and has ended all its steps (P8).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub left: bool,
     /// The least recently used snapshots, least recent first, at most [`EVICTABLE_MAX`]. They are listed from when disk
     /// usage passes the high watermark until it falls below the low watermark. The coordinator responds with
     /// [`Control::Evict`](crate::control::Control::Evict) (P27).

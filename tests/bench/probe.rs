@@ -129,6 +129,7 @@ impl Probe {
             pull: None,
             disk_full: false,
             token_refused: false,
+            left: false,
             draining: false,
             evictable: Vec::new(),
             transfers: false,

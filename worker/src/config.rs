@@ -178,6 +178,9 @@ pub struct Config {
     /// How long a stopping worker may spend committing the containers that it has kept for child steps. The time is
     /// zero if no worker will need those containers' files.
     pub leaving: Duration,
+    /// The name under which people find this worker's host. With `None` it is the kernel's host name, which inside a
+    /// container is the container's.
+    pub host_name: Option<String>,
     /// Whether sandboxes keep running when the worker stops, so that its next process can adopt them (P34).
     pub keeps_sandboxes: bool,
 }
@@ -239,6 +242,7 @@ impl Config {
             orphan: ORPHAN,
             drain: DRAIN,
             leaving: LEAVING,
+            host_name: None,
             keeps_sandboxes: true,
         }
     }

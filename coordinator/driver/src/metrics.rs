@@ -118,7 +118,7 @@ pub const METRICS: &[MetricDoc] = &[
     counter("longshore_remakes_total", "Rebuilds: steps that ran again because their files were lost (P20).", &[]),
     counter(
         "longshore_leases_ended_total",
-        "How often a worker's lease ended, so that the coordinator no longer counted the worker as alive.",
+        "How often a worker was lost: its lease ended, and it had not left cleanly.",
         &[],
     ),
     counter(
@@ -151,7 +151,7 @@ pub const METRICS: &[MetricDoc] = &[
     ),
     gauge(
         "longshore_workers",
-        "Workers that the coordinator knows. A worker is `alive` until its lease ends, and then `lost`.",
+        "Workers that the coordinator knows. A worker is `alive` until it has `left` cleanly or is `lost`.",
         &[("state", &["alive", "lost"])],
     ),
     gauge(
@@ -232,7 +232,7 @@ pub(crate) fn entry_saved(entry: &Entry) {
         }
         Entry::FilesLost { .. } => metrics::counter!("longshore_lefts_lost_total").increment(1),
         Entry::RebuildStarted { .. } => metrics::counter!("longshore_remakes_total").increment(1),
-        Entry::LeaseEnded { .. } => metrics::counter!("longshore_leases_ended_total").increment(1),
+        Entry::LeaseEnded { left: false, .. } => metrics::counter!("longshore_leases_ended_total").increment(1),
         Entry::Ended { end: End::Finished(AttemptResult { cached, phases, .. }), .. } => {
             if *cached {
                 metrics::counter!("longshore_steps_cached_total").increment(1);
@@ -256,6 +256,7 @@ pub(crate) fn entry_saved(entry: &Entry) {
         | Entry::EventsProcessed { .. }
         | Entry::Joined { .. }
         | Entry::WorkerReturned { .. }
+        | Entry::LeaseEnded { left: true, .. }
         | Entry::Evaluated { .. }
         | Entry::Dispatched { .. }
         | Entry::Accepted { .. }

@@ -40,8 +40,8 @@ enum Order {
     Version,
 }
 
-/// Whether a worker takes steps. The states that need an operator are sorted first. Lost workers come last, because a
-/// fleet that scales has many of them.
+/// Whether a worker takes steps. The states that need an operator are sorted first. Workers that are gone come last,
+/// because a fleet that scales has many of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, strum::IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
@@ -52,6 +52,7 @@ pub(crate) enum WorkerState {
     Drained,
     Alive,
     Lost,
+    Left,
 }
 
 /// One page of the table, with the choices that its filters offer.
@@ -75,6 +76,7 @@ pub(crate) struct WorkerTable {
 impl WorkerState {
     pub(crate) fn of(worker: &WorkerView) -> Self {
         match worker {
+            WorkerView { left: true, .. } => Self::Left,
             WorkerView { alive: false, .. } => Self::Lost,
             WorkerView { token_refused: true, .. } => Self::TokenRefused,
             WorkerView { disk_full: true, .. } => Self::DiskFull,
@@ -96,7 +98,7 @@ impl WorkerTable {
             matching.retain(|worker| <&str>::from(WorkerState::of(worker)) == word);
         }
         matching.sort_by(|one, other| filter.compare(one, other));
-        let alive = || matching.iter().filter(|worker| worker.alive);
+        let alive = || matching.iter().filter(|worker| worker.alive && !worker.left);
         let versions: BTreeSet<&str> = all.iter().map(|worker| worker.version.as_str()).collect();
         let lines = LINES as usize;
         let pages = matching.len().div_ceil(lines).max(1);

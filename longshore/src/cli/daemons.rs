@@ -227,6 +227,10 @@ pub(crate) struct WorkerArgs {
     #[command(flatten)]
     pub(crate) capacity: CapacityArgs,
 
+    /// Name of this host in `longshore workers` and for `longshore drain` [default: the kernel's host name]
+    #[arg(long, env = "LONGSHORE_HOST_NAME", value_name = "NAME", value_parser = host_name)]
+    pub(crate) host_name: Option<String>,
+
     /// Pool whose jobs the worker takes
     #[arg(long, env = "LONGSHORE_POOL", default_value = "default")]
     pub(crate) pool: PoolName,
@@ -304,6 +308,11 @@ pub(crate) struct HealthArgs {
     /// Check only that the process responds, even if its broker, database or Docker Engine is unavailable
     #[arg(long)]
     pub(crate) live: bool,
+}
+
+fn host_name(text: &str) -> Result<String, &'static str> {
+    let is_name = (1..=253).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic());
+    is_name.then(|| text.to_owned()).ok_or("a host name has 1 to 253 ASCII characters and no spaces, such as build-7")
 }
 
 #[cfg(test)]

@@ -61,6 +61,7 @@ async fn until_drained(client: &Client, mut worker: WorkerView) -> Result<Worker
     loop {
         match worker.running {
             None => return Err(ClientError::TooOld { what: "how many steps a worker runs" }.into()),
+            Some(0) if worker.left && worker.sandboxes.is_none() => return Ok(worker),
             Some(_) if !worker.alive => {
                 return Err(Failure::infra(format!("worker {id} was lost, and its commands may still run")));
             }

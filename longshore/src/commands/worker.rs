@@ -86,6 +86,7 @@ fn config(args: WorkerArgs, metrics: PrometheusHandle) -> Result<Config, Failure
     args.capacity.apply(Config {
         egress: EgressConfig { fleet, ..EgressConfig::default() },
         pool: args.pool,
+        host_name: args.host_name,
         slots: args.slots.unwrap_or_else(default_slots),
         lease,
         heartbeat: lease / HEARTBEATS_PER_LEASE,

@@ -26,7 +26,9 @@ fn table(workers: &[WorkerView], style: Style) -> String {
         .right(["free", "snapshots", "parked", "disk free"])
         .left(["version"]);
     for worker in workers {
-        let state = if worker.alive && worker.token_refused {
+        let state = if worker.left {
+            style.paint(Colour::Dim, "left")
+        } else if worker.alive && worker.token_refused {
             style.paint(Colour::Red, "token refused")
         } else if worker.alive && worker.disk_full {
             style.paint(Colour::Yellow, "disk nearly full")

@@ -95,6 +95,7 @@ fn heartbeat(worker: &Worker) -> Heartbeat {
         disk_full: false,
         draining: false,
         token_refused: false,
+        left: false,
         evictable: Vec::new(),
         transfers: true,
         key: Some(worker.key.clone()),

@@ -180,7 +180,7 @@ impl LiveChecks {
                 self.joined.insert(worker.clone(), *incarnation);
                 self.heard.insert(worker.clone(), Instant::now());
             }
-            Entry::LeaseEnded { worker } => {
+            Entry::LeaseEnded { worker, .. } => {
                 let silent = self.silent.iter().filter_map(|silent| silent.get(worker)).max()?;
                 return (*silent < lease).then(|| {
                     format!("the lease of {worker} ends {} s after its last heartbeat (P8)", silent.as_secs())

@@ -105,8 +105,11 @@ pub async fn a_new_leader_leaves_out_the_workers_that_were_lost_long_ago(databas
     let store = database.open().await;
     let epoch = store.take_epoch("t").await.unwrap().unwrap();
     let open = RunId::new();
-    let lost =
-        |seq, name: &str| JournalRow { seq, at_ms: seq, entry: Entry::LeaseEnded { worker: name.parse().unwrap() } };
+    let lost = |seq, name: &str| JournalRow {
+        seq,
+        at_ms: seq,
+        entry: Entry::LeaseEnded { worker: name.parse().unwrap(), left: false },
+    };
     let mut journal = vec![joined(1, "w1"), heard(2, 1), lost(3, "w1"), joined(4, "live"), joined(5, "owner")];
     journal.extend([accepted(6, open, "owner"), lost(7, "owner"), joined(8, "live")]);
     for seq in (10..).step_by(2).take(LOST_WORKERS_KEPT) {

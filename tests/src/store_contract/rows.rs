@@ -26,7 +26,7 @@ pub fn heard(seq: u64, number: u64) -> JournalRow {
 
 /// A journal entry that says that the worker used by `heard` is lost.
 pub fn lost(seq: u64) -> JournalRow {
-    JournalRow { seq, at_ms: seq, entry: Entry::LeaseEnded { worker: worker() } }
+    JournalRow { seq, at_ms: seq, entry: Entry::LeaseEnded { worker: worker(), left: false } }
 }
 
 /// A journal entry that says that a worker has started. The entry's number is also that of the start.

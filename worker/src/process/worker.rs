@@ -294,7 +294,8 @@ async fn declare<E: Engine>(context: &Context<E>) -> Result<(), BrokerError> {
 
 fn hello<E: Engine>(context: &Context<E>) -> Hello {
     // The host name is only for display, so the worker starts even without it.
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim().to_owned();
+    let of_kernel = || std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim().to_owned();
+    let host = context.config.host_name.clone().unwrap_or_else(of_kernel);
     Hello {
         engine: context.engine_id.clone(),
         pool: context.config.pool.clone(),

@@ -1,6 +1,7 @@
 //! Sends the worker's current state every few seconds, whatever else happens (P7).
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use longshore_engine::BootTime;
 use longshore_engine::Engine;
@@ -13,7 +14,10 @@ use crate::metrics::{BROKER_CONNECTED, HEARTBEATS_DROPPED, SLOTS_FREE};
 use crate::policy::Kind;
 use crate::state::context::Context;
 
-/// Sends heartbeats until the worker has stopped.
+/// How long a stopped worker waits for the broker to take its last heartbeat.
+const LAST_MAX: Duration = Duration::from_secs(1);
+
+/// Sends heartbeats until the worker has stopped, and then one that says so.
 pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>) {
     let every = context.config.heartbeat;
     let mut ticks = interval(every);
@@ -26,7 +30,7 @@ pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>) {
     loop {
         tokio::select! {
             biased;
-            () = context.shutdown.stopped.cancelled() => return,
+            () = context.shutdown.stopped.cancelled() => break,
             // Send a heartbeat immediately, so that the coordinator sends no more jobs.
             () = context.shutdown.stopping.cancelled(), if !stopping => stopping = true,
             _ = draining.changed() => {}
@@ -40,7 +44,7 @@ pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>) {
         // At most one heartbeat is in flight. None is queued while the broker is unreachable, because it would be
         // outdated on arrival.
         let sent = connected && {
-            let publish = context.broker.publish(messages(&context));
+            let publish = context.broker.publish(messages(&context, false));
             let published = context.shutdown.stopped.run_until_cancelled(timeout(every, publish)).await;
             matches!(published, Some(Ok(Ok(()))))
         };
@@ -48,9 +52,16 @@ pub(crate) async fn run<E: Engine>(context: Arc<Context<E>>) {
             metrics::counter!(HEARTBEATS_DROPPED).increment(1);
         }
     }
+    // A worker that stops because of an error needs an operator, so it should count as lost.
+    if !context.has_failed() && context.broker.connected() {
+        let sent = timeout(LAST_MAX, context.broker.publish(messages(&context, true))).await;
+        if !matches!(sent, Ok(Ok(()))) {
+            tracing::info!("could not say that this worker leaves; it will be listed as lost");
+        }
+    }
 }
 
-fn messages<E: Engine>(context: &Context<E>) -> Vec<Outgoing> {
+fn messages<E: Engine>(context: &Context<E>, left: bool) -> Vec<Outgoing> {
     let BootTime(stamp_ms) = BootTime::now(); // P18: before the attempts are listed, and before the message is sent
     // P7: read the event number before listing the attempts. An attempt is registered before its `accepted` event gets
     // a number. So the list below includes every attempt that was accepted up to this event, except those that the
@@ -78,6 +89,7 @@ fn messages<E: Engine>(context: &Context<E>) -> Vec<Outgoing> {
         disk_full,
         draining,
         token_refused,
+        left,
         evictable: context.host_disk.offer(),
         transfers: true,
         key: Some(context.keys.public.clone()),

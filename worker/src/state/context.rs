@@ -300,6 +300,11 @@ impl<E: Engine> Context<E> {
         self.shutdown.hurry.cancel();
     }
 
+    /// Whether an error has stopped the worker.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.failure.lock().is_some()
+    }
+
     /// The error that stopped the worker, if there was one.
     pub(crate) fn take_failure(&self) -> Option<WorkerError> {
         self.failure.lock().take()

@@ -69,7 +69,7 @@ impl Core {
                 self.fleet.heard_now(worker);
                 self.worker_returned(worker)
             }
-            Entry::LeaseEnded { worker } => {
+            Entry::LeaseEnded { worker, .. } => {
                 self.update_slots(worker);
                 Shown::Nothing
             }

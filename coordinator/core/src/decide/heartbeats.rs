@@ -82,6 +82,7 @@ impl Core {
         status.disk_full = heartbeat.disk_full;
         status.draining = heartbeat.draining;
         status.token_refused = heartbeat.token_refused;
+        status.left |= heartbeat.left;
         status.spares = heartbeat.spares;
         status.parked = u32::try_from(heartbeat.parked.len()).unwrap_or(u32::MAX);
         let running = heartbeat.attempts.iter().filter(|record| !matches!(record.phase, Phase::Finished(_))).count();
@@ -143,7 +144,8 @@ impl Core {
     /// Ends a worker's lease. P8, P11: the worker's attempts are lost, except for its sandboxes (P34), and the jobs in
     /// its queue are dispatched again (P6).
     fn end_lease(&mut self, worker: &WorkerId, now: Millis, out: &mut Decision) {
-        self.append(Entry::LeaseEnded { worker: worker.clone() }, now, out);
+        let left = self.fleet.status(worker).left;
+        self.append(Entry::LeaseEnded { worker: worker.clone(), left }, now, out);
         // The worker's images are forgotten, so the leader needs its whole lists if it returns.
         self.fleet.status(worker).inventory_version = None;
         self.stop_awaiting_lists(worker);

@@ -85,6 +85,8 @@ pub(crate) struct WorkerStatus {
     /// An operator has drained the worker (P30).
     pub(crate) draining: bool,
     pub(crate) token_refused: bool,
+    /// The worker's process has sent its last heartbeat (P8).
+    pub(crate) left: bool,
     /// The attempts whose buffered output has used up the disk space that the worker allows them (P15).
     pub(crate) full: Vec<AttemptId>,
     /// The worker's attempts that wait for memory, CPUs or GPUs.

@@ -102,6 +102,9 @@ pub enum Entry {
     LeaseEnded {
         /// The worker.
         worker: WorkerId,
+        /// Whether the worker had said that it leaves. Otherwise it is lost.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        left: bool,
     },
     /// A step that uses the results of others is ready, and its condition holds.
     Evaluated {
@@ -366,7 +369,7 @@ impl Entry {
             Self::EventsProcessed { worker, .. }
             | Self::Joined { worker, .. }
             | Self::WorkerReturned { worker }
-            | Self::LeaseEnded { worker } => Some(worker),
+            | Self::LeaseEnded { worker, .. } => Some(worker),
             _ => None,
         }
     }

@@ -28,8 +28,8 @@ impl JournalState {
             Entry::Approved { run, execution, .. } => self.approved(*run, *execution, at),
             Entry::EventsProcessed { worker, incarnation, number } => self.heard(worker, *incarnation, *number),
             Entry::Joined { worker, incarnation, hello } => self.joined(worker, *incarnation, hello),
-            Entry::WorkerReturned { worker } => self.set_alive(worker, true),
-            Entry::LeaseEnded { worker } => self.set_alive(worker, false),
+            Entry::WorkerReturned { worker } => self.set_alive(worker, true, false),
+            Entry::LeaseEnded { worker, left } => self.set_alive(worker, false, *left),
             Entry::Evaluated { run, execution, evaluation } => self.evaluated(*run, *execution, evaluation, at),
             &Entry::Dispatched { run, execution, attempt, ref queue, ref base, .. } => {
                 let new = AttemptState::new(Some(queue.clone()), Some(base.clone()), at);
@@ -185,16 +185,25 @@ impl JournalState {
         // Reset the attempts' event numbers to 0, so that even the restarted worker's first heartbeat is expected to
         // list all of them.
         owned.values_mut().chain(spooled.values_mut()).for_each(|number| *number = 0);
-        let worker =
-            Worker { incarnation, hello: hello.clone(), number: 0, alive: true, owned, live_sandboxes, spooled };
+        let worker = Worker {
+            incarnation,
+            hello: hello.clone(),
+            number: 0,
+            alive: true,
+            left: false,
+            owned,
+            live_sandboxes,
+            spooled,
+        };
         self.workers.insert(id.clone(), worker);
         Ok(())
     }
 
-    fn set_alive(&mut self, worker: &WorkerId, alive: bool) -> Checked {
+    fn set_alive(&mut self, worker: &WorkerId, alive: bool, left: bool) -> Checked {
         let worker = self.workers.get_mut(worker).ok_or("the worker never joined")?;
         ensure(worker.alive != alive, "nothing changes")?;
         worker.alive = alive;
+        worker.left = left;
         Ok(())
     }
 

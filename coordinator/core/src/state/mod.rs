@@ -198,6 +198,8 @@ pub(crate) struct Worker {
     /// Whether the worker's lease is valid. INVARIANT: once an input has been handled, a worker with an expired lease
     /// owns no unfinished attempts, because nothing would ever end them. Sandboxes are the exception (P34).
     pub(crate) alive: bool,
+    /// Whether the lease has ended after the worker said that it leaves.
+    pub(crate) left: bool,
     /// The worker's unfinished attempts, each with the number of the event in which the worker accepted it. Every
     /// heartbeat sent after that event must list the attempt (P7).
     pub(crate) owned: BTreeMap<AttemptKey, u64>,

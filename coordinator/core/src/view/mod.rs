@@ -259,6 +259,9 @@ pub struct WorkerView {
     pub sandboxes: Option<std::num::NonZeroUsize>,
     /// Whether the worker's lease is still valid.
     pub alive: bool,
+    /// Whether the worker was told to stop, and has ended cleanly. Its lease still lasts a while, for a restart.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub left: bool,
     /// Seconds since the worker's last heartbeat (P8).
     pub silent_ticks: u32,
     /// The snapshots on the worker's Engine.

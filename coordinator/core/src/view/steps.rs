@@ -85,6 +85,7 @@ impl Core {
             running: u32::try_from(worker.owned.len() - self.live_sandboxes(id)).ok(),
             sandboxes: std::num::NonZeroUsize::new(self.live_sandboxes(id)),
             alive: worker.alive,
+            left: worker.left || status.is_some_and(|status| status.left),
             silent_ticks: u32::try_from(self.fleet.silence(id)).unwrap_or(u32::MAX),
             snapshots: status.map_or(0, |status| u32::try_from(status.snapshots.len()).unwrap_or(u32::MAX)),
             parked: status.map_or(0, |status| status.parked),

@@ -24,6 +24,23 @@ fn p8_a_lease_ends_after_thirty_ticks_without_a_heartbeat_and_the_next_one_bring
 }
 
 #[test]
+fn p8_a_worker_that_leaves_keeps_its_lease_and_is_never_lost() {
+    let states = |core: &TestCore| core.workers().iter().map(|it| (it.alive, it.left)).collect::<Vec<_>>();
+    let mut core = TestCore::new();
+    core.join("leaves", "e", 1);
+    core.join("silent", "f", 1);
+    let mut last = core.new_heartbeat("leaves", vec![]);
+    last.left = true;
+    core.input(&Input::Heartbeat(last));
+    assert_eq!(states(&core), [(true, true), (true, false)]);
+    core.ticks(30);
+    core.restart();
+    assert_eq!(states(&core), [(false, true), (false, false)]);
+    core.restart_worker("leaves", vec![]);
+    assert_eq!(states(&core)[0], (true, false));
+}
+
+#[test]
 fn p8_ticks_of_an_earlier_leader_do_not_count_and_a_new_leader_grants_full_leases() {
     let mut core = TestCore::new();
     core.join("a", "e", 1);
@@ -53,7 +70,7 @@ fn workers_that_were_lost_long_ago_are_forgotten_unless_an_open_run_names_them()
             let worker: longshore_protocol::WorkerId = format!("w{name}").parse().unwrap();
             let joined = Entry::Joined { worker: worker.clone(), incarnation: *incarnation, hello: hello.clone() };
             core.replay(&joined, first.now).unwrap();
-            core.replay(&Entry::LeaseEnded { worker }, first.now).unwrap();
+            core.replay(&Entry::LeaseEnded { worker, left: false }, first.now).unwrap();
         }
         core.forget_lost_workers();
         core.workers().len()

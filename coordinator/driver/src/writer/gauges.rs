@@ -31,11 +31,13 @@ impl Writer {
 
     fn set_gauges(&mut self) {
         let workers = self.shared.workers.borrow();
-        let alive: Vec<_> = workers.iter().filter(|worker| worker.alive).collect();
+        let alive: Vec<_> = workers.iter().filter(|worker| worker.alive && !worker.left).collect();
+        let left = workers.iter().filter(|worker| worker.left).count();
         let free: u32 = alive.iter().map(|worker| worker.slots_free).sum();
         let slots: u32 = alive.iter().map(|worker| worker.slots).sum();
         metrics::gauge!("longshore_workers", "state" => "alive").set(alive.len() as f64);
-        metrics::gauge!("longshore_workers", "state" => "lost").set((workers.len() - alive.len()) as f64);
+        metrics::gauge!("longshore_workers", "state" => "left").set(left as f64);
+        metrics::gauge!("longshore_workers", "state" => "lost").set((workers.len() - alive.len() - left) as f64);
         metrics::gauge!("longshore_slots", "state" => "free").set(f64::from(free));
         metrics::gauge!("longshore_slots", "state" => "busy").set(f64::from(slots.saturating_sub(free)));
         for (pool, steps) in self.core.ready_by_pool() {

@@ -65,10 +65,11 @@ pub(super) async fn coordinator(remote: &Remote) -> Check {
         // Listing the workers also tests the token, which `/readyz` does not need.
         Ok::<_, Failure>(client.worker_list().await?)
     };
-    let (workers, trusts_any_worker) = match workers.await {
+    let (mut workers, trusts_any_worker) = match workers.await {
         Ok(list) => (list.workers, list.trusts_any_worker),
         Err(failure) => return Check::problem(name, failure),
     };
+    workers.retain(|worker| !worker.left);
     let alive = workers.iter().filter(|worker| worker.alive).count();
     let found = format!("ready, {alive} of {} workers alive", workers.len());
     if alive == 0 {

@@ -143,6 +143,7 @@ impl TestCore {
             disk_free_bytes: None,
             disk_full: false,
             token_refused: false,
+            left: false,
             draining: false,
             evictable: Vec::new(),
             transfers: false,
