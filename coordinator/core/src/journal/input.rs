@@ -17,6 +17,7 @@ use super::rows::{RowsAnswer, RowsAsker};
 
 /// An event that the core must react to. The core tolerates any input arriving twice, late, or never.
 #[derive(Clone, Debug, PartialEq)]
+#[expect(clippy::large_enum_variant, reason = "heartbeats are frequent, and few inputs are in memory at once")]
 pub enum Input {
     /// This coordinator became the leader (P21): every worker gets a full lease (P8).
     Lead {
