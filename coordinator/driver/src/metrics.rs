@@ -152,7 +152,7 @@ pub const METRICS: &[MetricDoc] = &[
     gauge(
         "longshore_workers",
         "Workers that the coordinator knows. A worker is `alive` until it has `left` cleanly or is `lost`.",
-        &[("state", &["alive", "lost"])],
+        &[("state", &["alive", "left", "lost"])],
     ),
     gauge(
         "longshore_slots",
