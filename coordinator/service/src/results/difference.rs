@@ -92,8 +92,10 @@ fn cautious_rate(member: &Member) -> Option<PassRate> {
 /// Newcombe's interval for two independent rates.
 fn unpaired(now: PassRate, before: PassRate) -> Difference {
     let change = now.rate - before.rate;
-    let low = change - (now.rate - now.low).hypot(before.high - before.rate);
-    Difference { change, low, high: change + (now.high - now.rate).hypot(before.rate - before.low), pairs: None }
+    // With `f64::hypot`, the program would need glibc 2.35, which RHEL 9 and Amazon Linux 2023 lack.
+    let hypot = |one: f64, other: f64| (one * one + other * other).sqrt();
+    let low = change - hypot(now.rate - now.low, before.high - before.rate);
+    Difference { change, low, high: change + hypot(now.high - now.rate, before.rate - before.low), pairs: None }
 }
 
 #[cfg(test)]
