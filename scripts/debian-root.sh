@@ -3,7 +3,10 @@
 # cache directory. The command sees the checkout, cargo's target directory and the cache at their own paths. It has no
 # network, and all that it starts ends with it.
 #
-#   debian-root.sh SUITE COMMAND...     SUITE is trixie, sid, or bootable: a trixie with a kernel, systemd and AppArmor
+#   debian-root.sh SUITE COMMAND...
+#
+# SUITE is trixie or sid, or one of two kinds of trixie: `bootable` has a kernel, systemd and AppArmor, and `node` has
+# what a kubelet needs.
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
 . "$(dirname "$0")/lib/common.sh"
@@ -15,6 +18,8 @@ packages=(docker.io docker-cli docker-registry rabbitmq-server iptables iproute2
 # The registry package is left out, because systemd would start it.
 bootable_packages=(linux-image-amd64 initramfs-tools systemd-sysv udev dbus kmod apparmor xfsprogs
     docker.io docker-cli rabbitmq-server iptables iproute2 procps busybox-static sqlite3)
+node_packages=(docker.io docker-cli docker-buildx containerd containernetworking-plugins conntrack iptables iproute2 procps
+    busybox-static openssl sqlite3)
 
 # Packages are not installed with debootstrap's --include, because it does not resolve alternative dependencies.
 install_debian() {
@@ -23,7 +28,7 @@ install_debian() {
     as_root rm -rf --one-file-system "$debian"
     mkdir -p "$debian"
     {
-        as_root debootstrap --variant=minbase "${suite/bootable/trixie}" "$debian" "$(debian_mirror)" &&
+        as_root debootstrap --variant=minbase "$release" "$debian" "$(debian_mirror)" &&
             printf '#!/bin/sh\nexit 101\n' | as_root install /dev/stdin "$debian/usr/sbin/policy-rc.d" &&
             as_root env DEBIAN_FRONTEND=noninteractive LC_ALL=C unshare --pid --fork --mount-proc="$debian/proc" \
                 chroot "$debian" apt-get -qy install --no-install-recommends "${packages[@]}" &&
@@ -53,10 +58,13 @@ enter() {
     "$@"
 }
 
-[[ $# -ge 2 && $1 =~ ^(trixie|sid|bootable)$ ]] || usage
-suite=$1 debian=$cache/debian-$1
+[[ $# -ge 2 && $1 =~ ^(trixie|sid|bootable|node)$ ]] || usage
+suite=$1 release=$1 debian=$cache/debian-$1
 shift
-[ "$suite" != bootable ] || packages=("${bootable_packages[@]}")
+case $suite in
+    bootable) release=trixie packages=("${bootable_packages[@]}") ;;
+    node) release=trixie packages=("${node_packages[@]}") ;;
+esac
 if [ $$ = 1 ]; then enter "$@"; exit; fi
 take_turn "debian-$suite"
 [ "$(cat "$debian.packages" 2>/dev/null)" = "${packages[*]}" ] || install_debian

@@ -112,7 +112,8 @@ check_rust() {
 check_the_rest() {
     "$root/scripts/setup.sh" lint
     set -x
-    shellcheck -x -a scripts/*.sh .ci/run ./*/tests/*/make.sh ./*/tests/*/*/make.sh tests/web/*/record.sh coordinator/*/src/scripts/*.sh
+    shellcheck -x -a scripts/*.sh .ci/run ./*/tests/*/make.sh ./*/tests/*/*/make.sh tests/web/*/record.sh \
+        tests/charts/kubelets/boot.sh coordinator/*/src/scripts/*.sh
     biome ci --error-on-warnings
     ruff check --quiet
     ruff format --check --quiet
@@ -120,6 +121,7 @@ check_the_rest() {
     MYPYPATH=$cache/sandboxes-harbor-sources mypy --native-parser --follow-imports silent \
         integrations/python/longshore integrations/inspect/longshore_inspect
     mypy --ignore-missing-imports --scripts-are-modules templates/code-interpreter/*.py tests/run tests/mutants
+    mypy --ignore-missing-imports --allow-subclassing-any integrations/python/hatch_build.py
     cargo deny --color never check --hide-inclusion-graph bans licenses sources
     { set +x; } 2>/dev/null
     simulated_sources

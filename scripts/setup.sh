@@ -49,18 +49,22 @@
 #                    a JDK, Maven, sudo and pip, for the long form of tests/hosts
 #   setup.sh mutants cargo-mutants and cargo-nextest
 #   setup.sh fuzz    a C++ compiler for libFuzzer
-#   setup.sh charts, setup.sh dashboards
-#                    what demo needs, postgres, prometheus, the Python packages of that suite, and helm and moto for charts
+#   setup.sh charts  what demo needs, helm, and the Python packages of tests/charts
+#   setup.sh dashboards
+#                    what demo needs, postgres, prometheus, and the Python packages of tests/dashboards
 #   setup.sh cluster helm, the Python packages of tests/charts, openssl, etcd, kubectl, and Kubernetes' control plane
+#   setup.sh kubelets
+#                    what demo and cluster need, postgres, prometheus, moto, a Debian for the nodes, the kubelet, CoreDNS,
+#                    Helm 4, and the program of 0.4.0. Needs micromamba
 #   setup.sh compose what demo needs, an image registry, postgres, prometheus, and Docker's plugins compose and buildx
 #   setup.sh kernel  what demo needs, qemu, mke2fs, and the virtual machine's disk
 #   setup.sh platforms
 #                    what demo needs, and Debian trixie and sid with their Docker and RabbitMQ
 #   setup.sh released
 #                    the programs of earlier releases, which it builds
-#   setup.sh package cargo-deb
+#   setup.sh package cargo-deb, and the Python packages that build wheels
 #   setup.sh packages
-#                    cargo-deb, what demo needs, and systemd-analyze
+#                    what package and demo need, and systemd-analyze
 #   setup.sh clippy  rustfmt, clippy, and the Debian packages of lint
 #   setup.sh lint    what clippy needs, cargo-deny, Biome, Ruff, and mypy with what our providers import
 set -euo pipefail
@@ -91,6 +95,7 @@ github_runner_version=2.324
 kubernetes_version=1.34.3
 etcd_version=3.4.16
 helm_version=3.19.0
+newest_helm_version=4.2
 
 # ---- what is missing -------------------------------------------------------------
 
@@ -113,24 +118,24 @@ have xz             | xz-utils
 have bzip2          | bzip2
 have curl           | curl
 END
-    if [[ $1 =~ ^(test|chaos|fleet|security|forge|charts|dashboards|compose)$ ]]; then echo 'have_postgres       | postgresql'; fi
+    if [[ $1 =~ ^(test|chaos|fleet|security|forge|kubelets|dashboards|compose)$ ]]; then echo 'have_postgres       | postgresql'; fi
     if [[ $1 =~ ^(test|fleet|bench|sandboxes|hosts|docker|compose)$ ]]; then echo 'have docker-registry| docker-registry'; fi
     if [[ $1 =~ ^(test|chaos|fleet|bench|web|security|sandboxes|forge|scores|hosts|docker|charts|dashboards)$ ]]; then echo 'python_venv         | python3-venv'; fi
     if [[ $1 =~ ^(bench|web|forge)$ ]]; then echo 'have chromium       | chromium fonts-dejavu-core'; fi
     if [[ $1 =~ ^(bench|web)$ ]]; then echo 'have nginx          | nginx'; fi
     if [[ $1 =~ ^(test|bench|web|security|forge|hosts|docker|charts)$ ]]; then echo 'have openssl        | openssl'; fi
-    if [[ $1 =~ ^(test|chaos|bench|web|security|sandboxes|forge|scores|hosts)$ ]]; then echo 'have git            | git'; fi
-    if [[ $1 =~ ^(charts|dashboards|compose)$ ]]; then echo 'have prometheus     | prometheus'; fi
-    if [ "$1" = charts ]; then echo 'have sqlite3        | sqlite3'; fi
+    if [[ $1 =~ ^(test|chaos|bench|web|security|sandboxes|forge|scores|hosts|kubelets)$ ]]; then echo 'have git            | git'; fi
+    if [[ $1 =~ ^(kubelets|dashboards|compose)$ ]]; then echo 'have prometheus     | prometheus'; fi
+    if [ "$1" = kubelets ]; then echo 'have sqlite3        | sqlite3'; fi
     if [ "$1" = forge ]; then echo 'have git-lfs        | git-lfs'; fi
-    if [[ $1 =~ ^(security|forge|compose)$ ]]; then echo 'have ssh            | openssh-client'; fi
+    if [[ $1 =~ ^(security|forge|compose|kubelets)$ ]]; then echo 'have ssh            | openssh-client'; fi
     if [ "$1" = hosts ]; then printf '%s\n' 'have faketime | faketime' 'have node | nodejs' 'have strace | strace'; fi
     if [ "$1" = packages ]; then echo 'have systemd-analyze| systemd'; fi
     if [ "$1" = web ]; then printf '%s\n' 'have mvn | maven' 'have javac | default-jdk-headless'; fi
     if [ "$1" = kernel ]; then printf '%s\n' 'have qemu-system-x86_64 | qemu-system-x86' 'have mke2fs | e2fsprogs'; fi
     if [ "$1" = test ]; then printf '%s\n' 'have pgbouncer | pgbouncer' 'have zsh | zsh' 'have fish | fish'; fi
     if [[ $1 =~ ^(chaos|bench|sandboxes|docker)$ ]]; then echo 'have pgrep          | procps'; fi
-    if [[ $1 =~ ^(security|hosts)$ ]]; then echo 'have mke2fs         | e2fsprogs'; fi
+    if [[ $1 =~ ^(security|hosts|kubelets)$ ]]; then echo 'have mke2fs         | e2fsprogs'; fi
     if [[ $1 =~ ^(test|bench|security|sandboxes)$ ]]; then echo 'have runsc          | runsc'; fi
     if [[ $1 =~ ^(bench|web|security|forge)$ ]]; then echo 'have npm            | npm'; fi
     if [[ $1 =~ ^(chaos|bench|web|security|sandboxes|scores)$ ]]; then cat <<'END'
@@ -313,6 +318,15 @@ install_kubernetes() {
     say "installing Kubernetes $kubernetes_version and etcd $etcd_version from conda-forge into $dir"
     micromamba create --quiet --yes --prefix "$dir" --override-channels --channel conda-forge \
         kubernetes-{server,client}="$kubernetes_version" "etcd=$etcd_version" >/dev/null
+}
+
+install_kubelet() {
+    local dir=$cache/kubelet
+    if [ -x "$dir/bin/kubelet" ]; then return; fi
+    have micromamba || die "needs micromamba, to install the kubelet, CoreDNS and Helm from conda-forge"
+    say "installing the kubelet $kubernetes_version, CoreDNS and Helm $newest_helm_version from conda-forge into $dir"
+    micromamba create --quiet --yes --prefix "$dir" --override-channels --channel conda-forge \
+        kubernetes-{node,client}="$kubernetes_version" coredns "kubernetes-helm=$newest_helm_version" >/dev/null
 }
 
 # Debian does not package Gitea, and `go install` would build it without its web pages.
@@ -563,7 +577,7 @@ case ${1:-} in
         # shellcheck disable=SC2046  # a list of package names
         install_packages $(needs "$1" | missing_packages)
         if [ "$1" = test ]; then install_nextest; install_human_eval; fi
-        if [ "$1" = charts ]; then install_helm; install_moto; fi
+        if [ "$1" = charts ]; then install_helm; fi
         if [ "$1" = fleet ]; then install_moto; install_crane; download_ci_packages; fi
         if [[ $1 =~ ^(bench|web)$ ]]; then install_python_packages web; fi
         if [ "$1" = bench ]; then download_bench_packages; install_seaweedfs; fi
@@ -577,7 +591,7 @@ case ${1:-} in
         if [ "$1" = security ]; then install_human_eval; fi
         if [ "$1" = sandboxes ]; then install_python_packages sandboxes; fi
         if [ "$1" = compose ]; then install_docker_plugins; fi
-        if [ "$1" = packages ]; then install_cargo_deb; fi
+        if [ "$1" = packages ]; then "$root/scripts/setup.sh" package; fi
         if [[ $1 =~ ^(packages|platforms)$ ]]; then download_demo; "$root/scripts/debian-root.sh" trixie true; fi
         if [[ $1 =~ ^(compose|platforms)$ ]]; then "$root/scripts/debian-root.sh" sid true; fi
         if [ "$1" = kernel ]; then "$root/scripts/guest-disk.sh"; fi
@@ -610,6 +624,17 @@ case ${1:-} in
         install_packages $(printf '%s\n' 'python_venv | python3-venv' 'have openssl | openssl' | missing_packages)
         install_helm
         install_python_packages charts
+        ;;
+    kubelets)
+        "$root/scripts/setup.sh" cluster
+        # shellcheck disable=SC2046
+        install_packages $(needs kubelets | missing_packages)
+        install_moto
+        install_kubelet
+        "$root/scripts/debian-root.sh" node true
+        # Either build of that release will do.
+        compgen -G "$cache/released/$(awk '$1 == "0.4.0" { print $2 }' "$root/tests/released/commits")*" >/dev/null ||
+            RELEASES=0.4.0 "$root/scripts/build-releases.sh"
         ;;
     runners)
         "$root/scripts/setup.sh" forge
@@ -648,7 +673,7 @@ case ${1:-} in
     released) "$root/scripts/build-releases.sh" ;;
     human-eval) install_human_eval all ;;
     data-libraries) install_python_packages scores-libraries ;;
-    package) install_cargo_deb ;;
+    package) install_cargo_deb; "$root/scripts/setup.sh" python; install_python_packages package ;;
     mutants) install_nextest; have cargo-mutants || from_crates cargo-mutants "$cargo_mutants_version" --debug ;;
     clippy)
         # shellcheck disable=SC2046

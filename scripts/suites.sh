@@ -57,6 +57,7 @@ shared oldest-sdk  test-oldest-sdk
 shared interpreter test-interpreter
 shared cluster     test-cluster
 shared dockerfiles test-dockerfiles
+last   kubelets    test-kubelets
 last   long        test-long
 last   kernel      test-kernel
 END
@@ -126,7 +127,7 @@ install_ahead() {
     local profile profiles=(test charts sandboxes web forge fleet scores hosts docker runners dashboards security)
     if [ "$tier" = all ]; then
         profiles+=(init-packages forge-long platforms docker-clients github-runner harnesses human-eval data-libraries tls-clients
-            compose packages oldest-sdk interpreter cluster kernel)
+            compose packages oldest-sdk interpreter cluster kubelets kernel)
     fi
     for profile in "${profiles[@]}"; do scripts/setup.sh "$profile" || true; done
 }

@@ -5,7 +5,9 @@ from collections import defaultdict
 
 import pytest
 
-pytest.register_assert_rewrite("tests.harness", "tests.charts.node", "tests.kernel.machine", "tests.kernel.pipelines")
+pytest.register_assert_rewrite(
+    "tests.harness", "tests.charts.kubelets", "tests.kernel.machine", "tests.kernel.pipelines"
+)
 
 from tests.harness import SEED, Longshore, services, some  # noqa: E402
 

@@ -15,9 +15,18 @@ TEXT = (ROOT / "docs/guides/kubernetes.md").read_text()
 VALUES = [yaml.safe_load(block) for block in re.findall(r"```yaml\n(.*?)```", TEXT, re.DOTALL)]
 
 
+def blocks(heading: str) -> list[tuple[str, str]]:
+    """The code blocks of a section, each with its language."""
+    section = TEXT.split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    return re.findall(r"```(\w+)\n(.*?)```", section, re.DOTALL)
+
+
+def typed(text: str) -> list[str]:
+    return re.findall(r"^\$ (.*)", text.replace("\\\n", ""), re.MULTILINE)
+
+
 def commands(start: str) -> list[list[str]]:
-    lines = re.findall(r"^\$ (.*)", TEXT.replace("\\\n", ""), re.MULTILINE)
-    return [shlex.split(line, comments=True) for line in lines if line.startswith(start)]
+    return [shlex.split(line, comments=True) for line in typed(TEXT) if line.startswith(start)]
 
 
 def secret_keys() -> dict[str, set[str]]:

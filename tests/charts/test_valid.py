@@ -130,7 +130,8 @@ def test_the_guide_creates_each_secret_that_its_values_need():
         for volume in pod_of(workload)["spec"]["volumes"]:
             if secret := volume.get("secret"):
                 needed.setdefault(secret["secretName"], set()).update(item["key"] for item in secret["items"])
-    assert needed == guide.secret_keys()
+    # RabbitMQ's operator writes that one.
+    assert needed == guide.secret_keys() | {"rabbitmq-default-user": {"connection_string"}}
 
 
 def test_the_guide_forwards_to_a_port_of_the_service():

@@ -150,7 +150,14 @@ def test_the_directory_of_the_socket_covers_nothing_in_the_container(directory):
     worker = render(MINIMAL, {"worker": {"docker": {"socket": f"{directory}/engine.sock"}}}).one("DaemonSet")
     assert named(pod_of(worker)["spec"]["volumes"], "docker")["hostPath"] == {"path": directory, "type": "Directory"}
     assert named(container_of(worker)["volumeMounts"], "docker")["mountPath"] == "/run/engine"
-    assert "--docker=unix:///run/engine/engine.sock" in container_of(worker)["args"]
+    assert named(container_of(worker)["env"], "LONGSHORE_DOCKER")["value"] == "unix:///run/engine/engine.sock"
+
+
+@pytest.mark.parametrize(("own", "values"), [("PARKED", ["75"]), ("DISK_HIGH", ["80"]), ("DISK_LOW", [])])
+def test_the_limit_for_the_disk_gives_way_to_an_operators_variables(own, values):
+    extra = {"worker": {"extraEnv": [{"name": f"LONGSHORE_{own}", "value": "80"}]}}
+    variables = container_of(render(MINIMAL, extra).one("DaemonSet"))["env"]
+    assert [it["value"] for it in variables if it["name"] == "LONGSHORE_DISK_HIGH"] == values
 
 
 def test_only_workers_get_the_logins_and_new_ones_restart_nothing():
@@ -163,7 +170,7 @@ def test_only_workers_get_the_logins_and_new_ones_restart_nothing():
     assert config == {"auths": {"https://index.docker.io/v1/": {"auth": base64.b64encode(b"new:word").decode()}}}
 
 
-@pytest.mark.parametrize(("name", "drain"), [("autoscaling", 35), ("pools", 3575), ("other-node", 0)])
+@pytest.mark.parametrize(("name", "drain"), [("autoscaling", 1800), ("pools", 3575), ("other-node", 0)])
 def test_an_update_drains_a_worker_before_it_starts_the_next(name, drain):
     for workers in rendered(name).all("DaemonSet", "Deployment"):
         strategy = workers["spec"].get("updateStrategy") or workers["spec"]["strategy"]

@@ -36,6 +36,8 @@ longshore/pool: {{ quote .pool.name }}
 {{- if or (not $worker.docker.dataRoot) (eq $containerdRoot (toString $worker.docker.dataRoot)) }}{{ $containerdRoot = "" }}{{ end }}
 {{- $ca := include "longshore.caKey" $root }}
 {{- $stepCa := dig "caCert" "existingSecret" "" $worker }}
+{{- $diskHigh := dig "diskHigh" 75 $worker }}
+{{- range $worker.extraEnv }}{{ if has .name (list "LONGSHORE_DISK_HIGH" "LONGSHORE_DISK_LOW") }}{{ $diskHigh = 0 }}{{ end }}{{ end }}
 {{- $logins := include "longshore.registrySecret" $root -}}
 metadata:
   labels: {{- include "longshore.pool.labels" . | nindent 4 }}
@@ -49,6 +51,10 @@ spec:
   # Workers identify a supervisor by the process id of its socket's peer, which is 0 across sibling pid namespaces.
   hostPID: true
   {{- end }}
+  {{- with dig "priorityClassName" "system-node-critical" $worker }}
+  # Only the worker can free the disk that its snapshots fill, so the kubelet must not evict it for disk pressure.
+  priorityClassName: {{ quote . }}
+  {{- end }}
   terminationGracePeriodSeconds: {{ int $worker.terminationGracePeriodSeconds }}
   {{- with $root.Values.imagePullSecrets }}
   imagePullSecrets: {{- toYaml . | nindent 4 }}
@@ -59,8 +65,6 @@ spec:
       imagePullPolicy: {{ $root.Values.image.pullPolicy }}
       command: [longshore, worker]
       args:
-        - --coordinator={{ include "longshore.coordinatorUrl" $root }}
-        - --docker=unix:///run/engine/{{ base $worker.docker.socket }}
         - --state={{ $worker.stateHostPath }}/{{ $root.Release.Name }}-{{ $pool.name }}
         - --pool={{ $pool.name }}
         - --slots={{ $pool.slots }}
@@ -107,7 +111,21 @@ spec:
         - --drain={{ max 0 (sub (int $worker.terminationGracePeriodSeconds) 25) }}
         - --metrics=0.0.0.0:{{ $worker.metricsPort }}
       env: {{- include "longshore.env" $root | nindent 8 }}
-        # A variable instead of a flag, so that the chart also starts workers before 0.4.0.
+        # Variables instead of flags, so that `longshore doctor` and other commands work in the pod.
+        - name: LONGSHORE_COORDINATOR
+          value: {{ include "longshore.coordinatorUrl" $root }}
+        - name: LONGSHORE_DOCKER
+          value: unix:///run/engine/{{ base $worker.docker.socket }}
+        - name: LONGSHORE_STATE
+          value: {{ $worker.stateHostPath }}
+        # Variables instead of flags, so that the chart also starts older workers.
+        - name: LONGSHORE_HOST_NAME
+          valueFrom:
+            fieldRef: {fieldPath: spec.nodeName}
+        {{- with $diskHigh }}
+        - name: LONGSHORE_DISK_HIGH
+          value: {{ quote . }}
+        {{- end }}
         - name: LONGSHORE_SNAPSHOTS
           value: {{ dig "snapshots" "auto" $worker }}
         {{- if $logins }}

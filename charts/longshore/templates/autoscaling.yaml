@@ -42,12 +42,12 @@ spec:
         scaleUp:
           policies:
             - {type: Percent, value: 100, periodSeconds: 60}
-        # No wait does not mean no work. So one worker goes at a time, and has drained before the next one does.
+        # No wait does not mean no work. So one worker goes at a time. It takes no jobs while it drains, so the wait
+        # shows at once whether it is missed.
         scaleDown:
           stabilizationWindowSeconds: {{ int $scaling.scaleInAfterSeconds }}
           policies:
-            # Kubernetes allows at most 1800.
-            - {type: Pods, value: 1, periodSeconds: {{ min 1800 (int $.Values.worker.terminationGracePeriodSeconds) }}}
+            - {type: Pods, value: 1, periodSeconds: 60}
   triggers:
     - type: prometheus
       # A wait is not a load that workers share, as the default AverageValue assumes.

@@ -1,4 +1,4 @@
-"""etcd, Kubernetes' API server and its controllers, on loopback. There is no scheduler and no kubelet."""
+"""etcd, Kubernetes' API server and its controllers. There is no scheduler and no kubelet."""
 
 import json
 import secrets
@@ -10,15 +10,16 @@ import requests
 
 from tests.harness import TIMEOUT_S, until
 
+SERVICES = "10.96.0.0/16"
+
 
 class ControlPlane:
     """Its user `root` may do anything. `tenant` has only the rights that a namespace gives it."""
 
-    def __init__(self, home: Path, ports: list[int]) -> None:
-        self.home, self.processes = home, []
-        self.etcd, self.peer, self.url = (
-            f"{scheme}://127.0.0.1:{port}" for scheme, port in zip(["http", "http", "https"], ports, strict=True)
-        )
+    def __init__(self, home: Path, ports: list[int], address: str = "127.0.0.1") -> None:
+        self.home, self.address, self.processes = home, address, []
+        self.etcd, self.peer = (f"http://127.0.0.1:{port}" for port in ports[:2])
+        self.url = f"https://{address}:{ports[2]}"
         self.tokens = {user: secrets.token_hex(16) for user in ["root", "tenant"]}
         self.certificate = home / "apiserver.crt"
 
@@ -50,12 +51,13 @@ class ControlPlane:
         self.spawn(
             "kube-apiserver",
             f"--etcd-servers={self.etcd}",
-            "--bind-address=127.0.0.1",
+            f"--bind-address={self.address}",
             f"--secure-port={self.url.rsplit(':')[-1]}",
             # No Service may lead to a loopback address, so the API server must not register its own.
-            "--advertise-address=127.0.0.1",
+            f"--advertise-address={self.address}",
             "--endpoint-reconciler-type=none",
-            "--service-cluster-ip-range=10.96.0.0/16",
+            f"--service-cluster-ip-range={SERVICES}",
+            "--kubelet-preferred-address-types=InternalIP",
             f"--cert-dir={self.home}",
             f"--token-auth-file={tokens}",
             "--authorization-mode=RBAC",

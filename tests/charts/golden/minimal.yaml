@@ -42,7 +42,8 @@ spec:
       serviceAccountName: fleet-longshore
       automountServiceAccountToken: false
       hostPID: true
-      terminationGracePeriodSeconds: 60
+      priorityClassName: system-node-critical
+      terminationGracePeriodSeconds: 1825
       containers:
       - name: worker
         image: registry.example.com/longshore:0.5.0
@@ -51,12 +52,10 @@ spec:
         - longshore
         - worker
         args:
-        - --coordinator=http://fleet-longshore-coordinator:8080
-        - --docker=unix:///run/engine/docker.sock
         - --state=/var/lib/longshore/fleet-default
         - --pool=default
         - --slots=4
-        - --drain=35
+        - --drain=1800
         - --metrics=0.0.0.0:9464
         env:
         - name: LONGSHORE_AMQP
@@ -75,6 +74,18 @@ spec:
           value: '30'
         - name: LONGSHORE_LOG_FORMAT
           value: json
+        - name: LONGSHORE_COORDINATOR
+          value: http://fleet-longshore-coordinator:8080
+        - name: LONGSHORE_DOCKER
+          value: unix:///run/engine/docker.sock
+        - name: LONGSHORE_STATE
+          value: /var/lib/longshore
+        - name: LONGSHORE_HOST_NAME
+          valueFrom:
+            fieldRef:
+              fieldPath: spec.nodeName
+        - name: LONGSHORE_DISK_HIGH
+          value: '75'
         - name: LONGSHORE_SNAPSHOTS
           value: auto
         ports:

@@ -41,6 +41,7 @@ spec:
     spec:
       serviceAccountName: fleet-longshore
       automountServiceAccountToken: false
+      priorityClassName: system-node-critical
       terminationGracePeriodSeconds: 10
       containers:
       - name: worker
@@ -50,8 +51,6 @@ spec:
         - longshore
         - worker
         args:
-        - --coordinator=http://fleet-longshore-coordinator:7420
-        - --docker=unix:///run/engine/engine.sock
         - --state=/srv/longshore/fleet-default
         - --pool=default
         - --slots=4
@@ -74,6 +73,16 @@ spec:
           value: '60'
         - name: LONGSHORE_LOG_FORMAT
           value: json
+        - name: LONGSHORE_COORDINATOR
+          value: http://fleet-longshore-coordinator:7420
+        - name: LONGSHORE_DOCKER
+          value: unix:///run/engine/engine.sock
+        - name: LONGSHORE_STATE
+          value: /srv/longshore
+        - name: LONGSHORE_HOST_NAME
+          valueFrom:
+            fieldRef:
+              fieldPath: spec.nodeName
         - name: LONGSHORE_SNAPSHOTS
           value: auto
         - name: LONGSHORE_DISK_HIGH

@@ -42,6 +42,7 @@ spec:
       serviceAccountName: fleet-longshore
       automountServiceAccountToken: false
       hostPID: true
+      priorityClassName: system-node-critical
       terminationGracePeriodSeconds: 3600
       containers:
       - name: worker
@@ -51,8 +52,6 @@ spec:
         - longshore
         - worker
         args:
-        - --coordinator=http://fleet-longshore-coordinator:8080
-        - --docker=unix:///run/engine/docker.sock
         - --state=/var/lib/longshore/fleet-2024
         - --pool=2024
         - --slots=2
@@ -75,6 +74,18 @@ spec:
           value: '30'
         - name: LONGSHORE_LOG_FORMAT
           value: json
+        - name: LONGSHORE_COORDINATOR
+          value: http://fleet-longshore-coordinator:8080
+        - name: LONGSHORE_DOCKER
+          value: unix:///run/engine/docker.sock
+        - name: LONGSHORE_STATE
+          value: /var/lib/longshore
+        - name: LONGSHORE_HOST_NAME
+          valueFrom:
+            fieldRef:
+              fieldPath: spec.nodeName
+        - name: LONGSHORE_DISK_HIGH
+          value: '75'
         - name: LONGSHORE_SNAPSHOTS
           value: auto
         ports:
@@ -188,6 +199,7 @@ spec:
       serviceAccountName: fleet-longshore
       automountServiceAccountToken: false
       hostPID: true
+      priorityClassName: system-node-critical
       terminationGracePeriodSeconds: 3600
       containers:
       - name: worker
@@ -197,8 +209,6 @@ spec:
         - longshore
         - worker
         args:
-        - --coordinator=http://fleet-longshore-coordinator:8080
-        - --docker=unix:///run/engine/docker.sock
         - --state=/var/lib/longshore/fleet-default
         - --pool=default
         - --slots=8
@@ -224,6 +234,18 @@ spec:
           value: '30'
         - name: LONGSHORE_LOG_FORMAT
           value: json
+        - name: LONGSHORE_COORDINATOR
+          value: http://fleet-longshore-coordinator:8080
+        - name: LONGSHORE_DOCKER
+          value: unix:///run/engine/docker.sock
+        - name: LONGSHORE_STATE
+          value: /var/lib/longshore
+        - name: LONGSHORE_HOST_NAME
+          valueFrom:
+            fieldRef:
+              fieldPath: spec.nodeName
+        - name: LONGSHORE_DISK_HIGH
+          value: '75'
         - name: LONGSHORE_SNAPSHOTS
           value: auto
         ports:
@@ -342,6 +364,7 @@ spec:
       serviceAccountName: fleet-longshore
       automountServiceAccountToken: false
       hostPID: true
+      priorityClassName: system-node-critical
       terminationGracePeriodSeconds: 3600
       containers:
       - name: worker
@@ -351,8 +374,6 @@ spec:
         - longshore
         - worker
         args:
-        - --coordinator=http://fleet-longshore-coordinator:8080
-        - --docker=unix:///run/engine/docker.sock
         - --state=/var/lib/longshore/fleet-docker
         - --pool=docker
         - --slots=1
@@ -376,6 +397,18 @@ spec:
           value: '30'
         - name: LONGSHORE_LOG_FORMAT
           value: json
+        - name: LONGSHORE_COORDINATOR
+          value: http://fleet-longshore-coordinator:8080
+        - name: LONGSHORE_DOCKER
+          value: unix:///run/engine/docker.sock
+        - name: LONGSHORE_STATE
+          value: /var/lib/longshore
+        - name: LONGSHORE_HOST_NAME
+          valueFrom:
+            fieldRef:
+              fieldPath: spec.nodeName
+        - name: LONGSHORE_DISK_HIGH
+          value: '75'
         - name: LONGSHORE_SNAPSHOTS
           value: auto
         ports:

@@ -42,7 +42,8 @@ spec:
       serviceAccountName: fleet-longshore
       automountServiceAccountToken: false
       hostPID: true
-      terminationGracePeriodSeconds: 60
+      priorityClassName: system-node-critical
+      terminationGracePeriodSeconds: 1825
       containers:
       - name: worker
         image: registry.example.com/longshore:0.5.0
@@ -51,8 +52,6 @@ spec:
         - longshore
         - worker
         args:
-        - --coordinator=https://fleet-longshore-coordinator:8080
-        - --docker=unix:///run/engine/docker.sock
         - --state=/var/lib/longshore/fleet-untrusted
         - --pool=untrusted
         - --slots=8
@@ -64,7 +63,7 @@ spec:
         - --runtime=runsc
         - --pull=12h
         - --ca-cert=/etc/longshore-step-ca/ca.crt
-        - --drain=35
+        - --drain=1800
         - --metrics=0.0.0.0:9464
         env:
         - name: LONGSHORE_AMQP
@@ -83,6 +82,18 @@ spec:
           value: '30'
         - name: LONGSHORE_LOG_FORMAT
           value: json
+        - name: LONGSHORE_COORDINATOR
+          value: https://fleet-longshore-coordinator:8080
+        - name: LONGSHORE_DOCKER
+          value: unix:///run/engine/docker.sock
+        - name: LONGSHORE_STATE
+          value: /var/lib/longshore
+        - name: LONGSHORE_HOST_NAME
+          valueFrom:
+            fieldRef:
+              fieldPath: spec.nodeName
+        - name: LONGSHORE_DISK_HIGH
+          value: '75'
         - name: LONGSHORE_SNAPSHOTS
           value: auto
         - name: SSL_CERT_FILE
