@@ -12,7 +12,7 @@ demo: ## builds zlib on a fleet of two workers and shows its output
 build: ## builds the release binary, target/dist/longshore
 	cargo build --profile dist --locked
 
-package: ## builds the release archive and the Debian package, in target/dist
+package: ## builds the release archive, the Debian package and the wheels, in target/dist
 	@scripts/package.sh
 
 test: ## runs the Rust tests except the long ones, and CI's tests of the chart and of sandboxes

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Makes the release archive, the Debian package and their checksums, in target/dist (docs/guides/install.md).
+# Makes the release archive, the Debian package, the wheels and their checksums, in target/dist (docs/guides/install.md).
 #
 #   package.sh [BINARY [DIR]]     packs that program and compiles nothing; writes to DIR
 set -euo pipefail
@@ -32,6 +32,13 @@ tar -C "$work" --sort=name --owner=0 --group=0 --numeric-owner --mode=u=rwX,go=r
 install -D "$binary" "$work/target/release/longshore"
 CARGO_TARGET_DIR=$work/target cargo deb --quiet --locked --package longshore --no-build --no-strip \
     --output "$work/dist/" >/dev/null
+
+# The pure wheel is for systems that cannot run the program.
+wheel() { env -C integrations/python "LONGSHORE_PROGRAM=$2" hatchling build --target wheel --directory "$1" >/dev/null; }
+PATH=$cache/package/bin:$PATH
+wheel "$work/dist" ''
+wheel "$work/untagged" "$work/$name/longshore"
+auditwheel repair --wheel-dir "$work/dist" "$work"/untagged/*.whl 2>"$work/log" || die "auditwheel: $(cat "$work/log")"
 
 cd "$work/dist"
 sha256sum longshore* >SHA256SUMS

@@ -1,1 +1,1 @@
-"""Installing with cargo, from the archive and from the Debian package."""
+"""Installing with cargo, from the archive, from the Debian package and from the wheel."""
