@@ -626,6 +626,8 @@ case ${1:-} in
         install_python_packages charts
         ;;
     kubelets)
+        grep -qw cgroup <(cut -d' ' -f3 /proc/mounts) ||
+            die "the suite kubelets needs cgroup v1: boot with systemd.unified_cgroup_hierarchy=0"
         "$root/scripts/setup.sh" cluster
         # shellcheck disable=SC2046
         install_packages $(needs kubelets | missing_packages)

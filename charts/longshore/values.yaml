@@ -218,9 +218,9 @@ worker:
   # Seconds from SIGTERM, when the worker stops taking jobs, to SIGKILL. Running steps may continue until 25 seconds
   # before SIGKILL. Then the worker hands back the unfinished steps and commits parked containers.
   terminationGracePeriodSeconds: 1825
-  # The priority class of the workers' pods. The kubelet never evicts a pod of the default class. If your cluster limits
-  # that class by a quota, give the namespace such a quota. If empty, the pods have no class, and a full disk can keep
-  # a worker off its node until somebody frees the disk.
+  # The priority class of the workers' pods. The kubelet never evicts a pod of the class `system-node-critical`. Some
+  # clusters need a quota for it: see `docs/guides/kubernetes.md`. If empty, the pods have no class, and a full disk can
+  # keep a worker off its node until somebody frees the disk.
   priorityClassName: system-node-critical
   # When this percentage of the Docker Engine's disk is in use, a worker removes snapshots and pulled images. Keep it
   # below 80: from 85 %, a kubelet with the default settings deletes images until 80 %, and evicts pods. It has no

@@ -160,6 +160,12 @@ def test_the_limit_for_the_disk_gives_way_to_an_operators_variables(own, values)
     assert [it["value"] for it in variables if it["name"] == "LONGSHORE_DISK_HIGH"] == values
 
 
+def test_an_operators_variable_replaces_the_charts():
+    own = {"name": "LONGSHORE_DOCKER", "value": "unix:///run/engine/other.sock"}
+    variables = container_of(render(MINIMAL, {"worker": {"extraEnv": [own]}}).one("DaemonSet"))["env"]
+    assert named(variables, own["name"]) == own
+
+
 def test_only_workers_get_the_logins_and_new_ones_restart_nothing():
     rendering = rendered("registry")
     assert "fleet-longshore-registry" not in json.dumps(rendering.all("StatefulSet", "Pod"))

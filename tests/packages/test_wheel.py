@@ -1,5 +1,6 @@
 """Installs the wheel on a Debian without Rust, as a user who is not root, and then uses what it has installed."""
 
+import platform
 import re
 import shlex
 import subprocess
@@ -42,6 +43,13 @@ def test_each_wheel_has_its_readme_licences_and_version(dist, pattern, programs)
         assert [Path(it).name for it in files.namelist() if re.search("/scripts/.", it)] == programs
         for licence in ["LICENSE-APACHE", "LICENSE-MIT"]:
             assert files.read(f"longshore-{VERSION}.dist-info/licenses/{licence}") == (ROOT / licence).read_bytes()
+
+
+def test_the_program_needs_no_newer_glibc_than_its_build_machine_forces_on_it(dist):
+    [wheel] = dist.glob("*manylinux*.whl")
+    # Since 2.38, glibc has new versions of functions that every program uses.
+    of_machine = int(platform.libc_ver()[1].split(".")[1])
+    assert int(re.search(r"manylinux_2_(\d+)", wheel.name)[1]) <= (34 if of_machine < 38 else of_machine)
 
 
 def test_the_first_minute(host, as_user):

@@ -46,7 +46,7 @@ groups:
           description: The worker takes no jobs until it does.
           runbook: docs/runbooks/LongshoreEngineAway.md
       - alert: LongshoreDiskFilling
-        # The default of --disk-high. Above it the worker evicts snapshots, so it fires only if that does not help.
+        # The default of --disk-high, which the chart lowers. So it fires only if evicting snapshots does not help.
         expr: >-
           (sum by (instance) (longshore_worker_disk_bytes{state="used"})
           / sum by (instance) (longshore_worker_disk_bytes) > 0.9
@@ -81,7 +81,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The fleet loses workers
-          description: More than two leases ended within 15 minutes. The steps of these workers are retried elsewhere.
+          description: More than two workers were lost within 15 minutes. The steps of these workers are retried elsewhere.
           runbook: docs/runbooks/LongshoreLeasesEnd.md
       - alert: LongshoreCommitsSlow
         # By host: the commits of a large fleet would hide those of one slow Engine.

@@ -28,6 +28,27 @@ longshore/pool: {{ quote .pool.name }}
 {{- join "," $pairs }}
 {{- end }}
 
+{{- /*
+Takes the root. These are variables instead of flags, so that `longshore doctor` in the pod has them too, and so that
+older workers ignore those that they do not know. Each gives way to `extraEnv`, because a name may occur only once.
+*/ -}}
+{{- define "longshore.worker.env" -}}
+{{- $worker := .Values.worker }}
+{{- $own := dict
+  "LONGSHORE_COORDINATOR" (dict "value" (include "longshore.coordinatorUrl" .))
+  "LONGSHORE_DOCKER" (dict "value" (printf "unix:///run/engine/%s" (base $worker.docker.socket)))
+  "LONGSHORE_STATE" (dict "value" $worker.stateHostPath)
+  "LONGSHORE_HOST_NAME" (dict "valueFrom" (dict "fieldRef" (dict "fieldPath" "spec.nodeName")))
+  "LONGSHORE_DISK_HIGH" (dict "value" (dig "diskHigh" 75 $worker | toString)) }}
+{{- range $worker.extraEnv }}
+{{- /* An operator's lower limit may be above the chart's upper one. */}}
+{{- $_ := unset $own (replace "LONGSHORE_DISK_LOW" "LONGSHORE_DISK_HIGH" .name) }}
+{{- end }}
+{{- $variables := list }}
+{{- range $name, $source := $own }}{{ $variables = append $variables (set $source "name" $name) }}{{ end }}
+{{- with $variables }}{{ toYaml . }}{{ end }}
+{{- end }}
+
 {{- define "longshore.pool.pod" -}}
 {{- $root := .root }}
 {{- $pool := .pool }}
@@ -36,8 +57,6 @@ longshore/pool: {{ quote .pool.name }}
 {{- if or (not $worker.docker.dataRoot) (eq $containerdRoot (toString $worker.docker.dataRoot)) }}{{ $containerdRoot = "" }}{{ end }}
 {{- $ca := include "longshore.caKey" $root }}
 {{- $stepCa := dig "caCert" "existingSecret" "" $worker }}
-{{- $diskHigh := dig "diskHigh" 75 $worker }}
-{{- range $worker.extraEnv }}{{ if has .name (list "LONGSHORE_DISK_HIGH" "LONGSHORE_DISK_LOW") }}{{ $diskHigh = 0 }}{{ end }}{{ end }}
 {{- $logins := include "longshore.registrySecret" $root -}}
 metadata:
   labels: {{- include "longshore.pool.labels" . | nindent 4 }}
@@ -111,21 +130,8 @@ spec:
         - --drain={{ max 0 (sub (int $worker.terminationGracePeriodSeconds) 25) }}
         - --metrics=0.0.0.0:{{ $worker.metricsPort }}
       env: {{- include "longshore.env" $root | nindent 8 }}
-        # Variables instead of flags, so that `longshore doctor` and other commands work in the pod.
-        - name: LONGSHORE_COORDINATOR
-          value: {{ include "longshore.coordinatorUrl" $root }}
-        - name: LONGSHORE_DOCKER
-          value: unix:///run/engine/{{ base $worker.docker.socket }}
-        - name: LONGSHORE_STATE
-          value: {{ $worker.stateHostPath }}
-        # Variables instead of flags, so that the chart also starts older workers.
-        - name: LONGSHORE_HOST_NAME
-          valueFrom:
-            fieldRef: {fieldPath: spec.nodeName}
-        {{- with $diskHigh }}
-        - name: LONGSHORE_DISK_HIGH
-          value: {{ quote . }}
-        {{- end }}
+        {{- include "longshore.worker.env" $root | nindent 8 }}
+        # A variable instead of a flag, so that the chart also starts workers before 0.4.0.
         - name: LONGSHORE_SNAPSHOTS
           value: {{ dig "snapshots" "auto" $worker }}
         {{- if $logins }}

@@ -19,6 +19,10 @@ pub(super) async fn run(args: &DrainArgs, output: Output) -> Result<u8, Failure>
     let draining = !args.undo;
     let client = runs::fleet(&args.remote)?;
     let mut worker = client.drain(&find_worker(&client, id).await?, draining).await?;
+    if worker.draining != draining && worker.left {
+        return Err(Failure::infra(format!("worker {id} has left, so it cannot answer"))
+            .hint("it runs no steps now; try again when it has been started"));
+    }
     if worker.draining != draining {
         return Err(Failure::infra(format!("the request was sent, but worker {id} has not answered yet"))
             .hint("look at `longshore workers`, and try again"));
@@ -41,8 +45,9 @@ async fn find_worker(client: &Client, name: &str) -> Result<WorkerId, Failure> {
     // A token may have the right to drain a worker without the right to list workers.
     let workers = client.workers().await.unwrap_or_default();
     let is_id = workers.iter().any(|worker| worker.worker.as_str() == name);
-    let on_host: Vec<&WorkerId> =
-        workers.iter().filter(|worker| !is_id && worker.alive && worker.host == name).map(|it| &it.worker).collect();
+    let of_host = || workers.iter().filter(|worker| !is_id && worker.alive && worker.host == name);
+    let have_all_left = of_host().all(|worker| worker.left);
+    let on_host: Vec<&WorkerId> = of_host().filter(|it| have_all_left || !it.left).map(|it| &it.worker).collect();
     match on_host[..] {
         [] => name
             .parse()
@@ -62,6 +67,9 @@ async fn until_drained(client: &Client, mut worker: WorkerView) -> Result<Worker
         match worker.running {
             None => return Err(ClientError::TooOld { what: "how many steps a worker runs" }.into()),
             Some(0) if worker.left && worker.sandboxes.is_none() => return Ok(worker),
+            Some(0) if worker.left && !worker.alive => {
+                return Err(Failure::infra(format!("worker {id} has left, and its sandboxes may still run")));
+            }
             Some(_) if !worker.alive => {
                 return Err(Failure::infra(format!("worker {id} was lost, and its commands may still run")));
             }

@@ -42,6 +42,7 @@ impl Fleet {
         let coordinator = Daemon::start(daemon("coordinator", &["--listen", "127.0.0.1:0", "--secrets-key", "key"]));
         let (address, trusted) = proxy(&sandbox, coordinator.ready.split_whitespace().last().unwrap().to_owned());
         let mut worker = daemon("worker", &["--coordinator", &address, "--slots", "2", "--metrics", "127.0.0.1:0"]);
+        worker.args(["--host-name", "build-7"]);
         worker.envs(trusted.map(|file| ("SSL_CERT_FILE", file)));
         let worker = Daemon::start(worker);
         assert!(worker.ready.contains("slots 2"), "{}", worker.ready);
@@ -239,4 +240,21 @@ fn a_worker_is_draining_until_its_last_step_has_ended() {
     assert_eq!(waiting.end().1, format!("worker {id} is drained\n"));
     assert!(ends_with(0, fleet.client(&["workers"])).contains("drained"));
     watched.end();
+}
+
+#[test]
+fn a_stopped_worker_has_left_and_goes_by_its_given_host_name() {
+    let Fleet { sandbox, address, worker, _coordinator } = Fleet::new();
+    let client = |args: &[&str]| {
+        let mut command = sandbox.longshore(args);
+        command.env("LONGSHORE_COORDINATOR", &address).env("LONGSHORE_TOKEN", TOKEN);
+        command
+    };
+    drop(worker);
+    // Each call waits some seconds for an answer, during which the coordinator reads the worker's messages.
+    let has_left = || stderr(&finish(client(&["drain", "build-7"]))).contains("worker build-7 has left");
+    assert!((0..1000).any(|_| has_left()));
+    let listed = ends_with(0, client(&["workers"]));
+    assert!(listed.contains("build-7") && listed.contains(" left "), "{listed}");
+    assert!(stderr(&finish(sandbox.longshore(&["worker", "--host-name", "a b"]))).contains("no spaces"));
 }

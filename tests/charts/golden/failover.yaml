@@ -76,16 +76,16 @@ spec:
           value: json
         - name: LONGSHORE_COORDINATOR
           value: http://fleet-longshore-coordinator:8080
+        - name: LONGSHORE_DISK_HIGH
+          value: '75'
         - name: LONGSHORE_DOCKER
           value: unix:///run/engine/docker.sock
-        - name: LONGSHORE_STATE
-          value: /var/lib/longshore
         - name: LONGSHORE_HOST_NAME
           valueFrom:
             fieldRef:
               fieldPath: spec.nodeName
-        - name: LONGSHORE_DISK_HIGH
-          value: '75'
+        - name: LONGSHORE_STATE
+          value: /var/lib/longshore
         - name: LONGSHORE_SNAPSHOTS
           value: auto
         ports:

@@ -77,12 +77,12 @@ spec:
           value: http://fleet-longshore-coordinator:7420
         - name: LONGSHORE_DOCKER
           value: unix:///run/engine/engine.sock
-        - name: LONGSHORE_STATE
-          value: /srv/longshore
         - name: LONGSHORE_HOST_NAME
           valueFrom:
             fieldRef:
               fieldPath: spec.nodeName
+        - name: LONGSHORE_STATE
+          value: /srv/longshore
         - name: LONGSHORE_SNAPSHOTS
           value: auto
         - name: LONGSHORE_DISK_HIGH

@@ -10,7 +10,7 @@ import requests
 import yaml
 
 from tests.charts import guide
-from tests.charts.chart import value_set
+from tests.charts.chart import container_of, value_set
 from tests.harness import TIMEOUT_S, until
 
 from .cluster import is_ready
@@ -60,7 +60,9 @@ def test_a_worker_finds_a_restarted_engine(fleet, install):
     install()
     node = fleet.cluster.nodes["node-1"]
     node.terminate(fleet.cluster.dockerds[node.name])
-    fleet.worker_on(node, lambda pod: not is_ready(pod))
+    unready = fleet.worker_on(node, lambda pod: not is_ready(pod))
+    liveness = container_of(unready)["livenessProbe"]["httpGet"]
+    requests.get(url_of(unready, liveness["port"]) + liveness["path"], timeout=TIMEOUT_S).raise_for_status()
     fleet.cluster.start_docker(node)
     assert restarts_of(fleet.worker_on(node)) == 0
     fleet.passes({"run": "true"})

@@ -31,7 +31,7 @@ def test_an_evicted_worker_finishes_its_step_and_takes_no_other(fleet, install):
 
     fleet.admin.run(f"kubectl uncordon {node.name}")
     fleet.longshore("watch", waiting)
-    assert [it["worker"] for it in fleet.workers().values()] == [before[node.name]["worker"]]
+    assert [it["worker"] for it in fleet.admin.json("longshore --output json workers")] == [before[node.name]["worker"]]
 
 
 def test_an_upgrade_from_0_4_0_keeps_a_step_and_a_sandbox(fleet, values):

@@ -2,9 +2,11 @@
 
 import pytest
 
+from tests.charts import guide
 from tests.harness import until
 
 from .cluster import has_condition
+from .fleet import metric
 
 
 @pytest.fixture
@@ -29,16 +31,18 @@ def fill(node, share):
 
 
 def test_a_worker_frees_its_disk_before_the_kubelet_minds(fleet, install, node):
-    install()
+    worker = install()
     size = fill(node, 0.73)
     fleet.passes(
         {"run": "head -c 150m /dev/urandom >/large", "cache": True}, {"name": "child", "from": "step", "run": "true"}
     )
     until("the snapshot is removed", lambda: size_and_used(node)[1] < 0.75 * size)
-    assert "NodeHasDiskPressure" not in fleet.admin.run("kubectl get events --namespace default")
+    until("the worker counts it", lambda: metric(worker, "longshore_worker_evictions_total"))
 
 
 def test_a_worker_stays_and_returns_under_disk_pressure(fleet, install, node):
+    [(_, quota)] = guide.blocks("Disks")
+    fleet.type(*guide.typed(quota))
     old = install()
     fill(node, 0.92)
     fleet.cluster.wait("/api/v1/nodes", lambda nodes: has_condition(nodes[node.name], "DiskPressure"))

@@ -61,7 +61,7 @@ rows:
         unit: short
         colors: {alive: green, lost: red}
         queries:
-          "{{state}}": max by (state) (leader(longshore_workers))
+          "{{state}}": max by (state) (leader(longshore_workers{state!="left"}))
   Does RabbitMQ keep up?:
     - - title: Messages in queues
         about: All queues of the broker, from its plugin rabbitmq_prometheus like the rest of this row.

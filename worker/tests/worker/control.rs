@@ -175,6 +175,25 @@ async fn p10_a_refused_worker_stops_with_the_reason() {
 }
 
 #[tokio::test]
+async fn p8_only_a_worker_that_stops_without_an_error_says_that_it_has_left() {
+    let mut fleet = Fleet::new().await;
+    let (mut refused, _) = fleet.started().await;
+    fleet.heartbeat().await;
+    fleet.control(&refused, Control::Refused { reason: "a cloned disk".to_owned() }).await;
+    refused.ended().await.unwrap_err();
+    let (stopped, _) = fleet.started().await;
+    let incarnation = stopped.incarnation;
+    let mut heartbeat = fleet.heartbeat().await;
+    while heartbeat.incarnation != incarnation {
+        assert!(!heartbeat.left);
+        heartbeat = fleet.heartbeat().await;
+    }
+    assert!(!heartbeat.left);
+    stopped.stop().await;
+    fleet.heartbeat_where(|it| it.left).await;
+}
+
+#[tokio::test]
 async fn p30_a_drained_worker_claims_nothing_also_after_a_restart() {
     let mut fleet = Fleet::new().await;
     let (worker, _) = fleet.started().await;
