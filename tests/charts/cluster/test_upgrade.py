@@ -10,6 +10,7 @@ from tests.charts.chart import CHART, Refused, container_of, merged, texts_of, v
 from .release import NAME, OWN_CLAIM, SHARED_CLAIM, images, mounted_claims
 
 MINIMAL, FAILOVER = value_set("minimal"), value_set("failover")
+del FAILOVER["coordinator"]["keepSandboxes"]  # the 0.2.0 chart refuses it
 # Environment variables are the only way to configure S3 in the 0.2.0 chart.
 S3_BY_ENV = merged(FAILOVER, {"coordinator": {"extraEnv": [{"name": "LONGSHORE_BLOBS", "value": "s3://ci/fleet"}]}})
 TODAY = f"{MINIMAL['image']['repository']}:{yaml.safe_load((CHART / 'Chart.yaml').read_text())['appVersion']}"
@@ -75,7 +76,8 @@ def test_reused_values_get_the_defaults_of_newer_ones(release, old_chart):
     release.helm("upgrade", flags=("--reuse-values",))
     reused = pods()
     assert "startupProbe" in container_of(release.coordinators())
-    release.helm("upgrade", FAILOVER)
+    # That chart had this value already, so its default stays.
+    release.helm("upgrade", FAILOVER, {"worker": {"terminationGracePeriodSeconds": 60}})
     assert pods() == reused
 
 
