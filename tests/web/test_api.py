@@ -64,7 +64,9 @@ def test_every_route_refuses_a_missing_foreign_or_too_weak_token(fleet):
                 assert answer.status_code == status, (method, path, answer.text)
                 assert answer.headers["Content-Type"] == "application/problem+json"
                 assert method == "head" or answer.json()["detail"] == answer.json()["error"]["message"]
-    assert unguarded == ["/v1/repositories/00/deliveries", "/v1/forges/00/deliveries", "/healthz", "/readyz"]
+    webhooks = ["/v1/repositories/00/deliveries", "/v1/forges/00/deliveries"]
+    for_verifiers = ["/.well-known/openid-configuration", "/.well-known/jwks"]
+    assert unguarded == [*webhooks, *for_verifiers, "/healthz", "/readyz"]
     assert fleet.api("GET", "/v1/runs?tenant=default", foreign).status_code == 403
     assert fleet.api("GET", "/v1/runs", "of-file").ok
     assert fleet.api("PUT", "/v1/secrets/N?tenant=other", data="not for the admin's tenant").status_code == 400
