@@ -1,13 +1,12 @@
 """Each test runs for each earlier release in `commits`. RELEASES=0.3.0,0.4.0 selects some."""
 
 import os
-from pathlib import Path
 
 import pytest
 
 from tests.harness import CACHE
+from tests.harness.releases import COMMITS
 
-COMMITS = dict(line.split() for line in Path(__file__).with_name("commits").read_text().splitlines())
 RELEASES = list(COMMITS)
 
 

@@ -9,7 +9,7 @@ import pytest
 import requests
 
 from tests.charts import guide
-from tests.harness import BINARY, CACHE, ROOT, TIMEOUT_S, guests, services
+from tests.harness import BINARY, CACHE, ROOT, TIMEOUT_S, guests, releases, services
 
 from . import images, operators
 from .cluster import Cluster
@@ -18,7 +18,7 @@ from .fleet import NAMESPACE, Fleet, pool_on
 
 @pytest.fixture(scope="session")
 def cluster(request):
-    released = min((CACHE / "released").glob(f"{images.RELEASED}*"))
+    released = min((CACHE / "released").glob(f"{releases.COMMITS['0.4.0']}*"))
     with guests.shared_folder("kubelets", request.session) as folder:
         cluster = Cluster(folder)
         try:

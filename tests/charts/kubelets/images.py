@@ -11,7 +11,6 @@ from .machine import Machine
 
 REPOSITORY = "registry.example.com/longshore"
 RABBITMQ = "localhost/rabbitmq:1"
-RELEASED = dict(map(str.split, (ROOT / "tests/released/commits").read_text().splitlines()))["0.4.0"]
 
 
 def provide(cluster: Cluster, programs: dict[str, Path]) -> None:

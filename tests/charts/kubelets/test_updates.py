@@ -1,11 +1,8 @@
 """Installs that fail, evictions, and an upgrade under load."""
 
-import subprocess
-
-from tests.harness import ROOT, until
+from tests.harness import releases, until
 
 from .fleet import WORKERS, is_stopping, pool_on, restarts_of
-from .images import RELEASED
 
 
 def test_waiting_fails_while_a_worker_crashes(fleet, values):
@@ -36,11 +33,10 @@ def test_an_evicted_worker_finishes_its_step_and_takes_no_other(fleet, install):
 
 def test_an_upgrade_from_0_4_0_keeps_a_step_and_a_sandbox(fleet, values):
     admin = fleet.admin
-    archive = subprocess.check_output(["git", "archive", RELEASED, "charts"], cwd=ROOT)
-    subprocess.run(["tar", "--extract", "--one-top-level=old", "-C", admin.outside("/root")], input=archive, check=True)
+    old_chart = releases.chart_of("0.4.0", fleet.cluster.home)
     # 0.4.0 refuses the slash at the end of the operator's address.
     broker = {"broker": {"existingSecret": "", "url": fleet.broker.removesuffix("/")}}
-    fleet.helm("install", values, broker, {"image": {"tag": "0.4.0"}}, chart="old/charts/longshore", flags="--wait")
+    fleet.helm("install", values, broker, {"image": {"tag": "0.4.0"}}, chart=str(old_chart), flags="--wait")
     fleet.use_service()
     assert [it["version"][:5] for it in fleet.workers().values()] == ["0.4.0"]
 
