@@ -41,11 +41,15 @@ class Crowd:
     def send(self) -> None:
         """Publishes the messages, and waits until the coordinator knows all workers."""
         prefix = self.fleet.env["LONGSHORE_PREFIX"]
-        with pika.Connection(pika.URLParameters(services.amqp())) as connection:
-            channel = connection.channel()
+        with pika.BlockingConnection(pika.URLParameters(services.amqp())) as connection:
             for queue, messages in self.unsent.items():
+                channel = connection.channel()
                 for message in messages:
-                    channel.basic_publish(f"{prefix}.{queue}", "0", json.dumps(message).encode())
+                    # A closing channel drops what its queue has not taken yet. A queue takes messages in their order,
+                    # so confirming the last one is enough.
+                    if message is messages[-1]:
+                        channel.confirm_delivery()
+                    channel.basic_publish(f"{prefix}.{queue}", "0", json.dumps(message).encode(), mandatory=True)
         self.unsent.clear()
         until("all workers have joined", lambda: len(self.workers()) == len(self.hellos))
 
