@@ -1,5 +1,5 @@
-//! Finds the current Git commit, which `--version` prints. Only this crate embeds the commit id, so a new commit does
-//! not rebuild the other crates.
+//! Sets `cfg(has_worker)`, and finds the current Git commit, which `--version` prints. Only this crate embeds the commit
+//! id, so a new commit does not rebuild the other crates.
 //!
 //! This script reads the files in `.git` directly. Git is not installed where the Docker image is built, and git also
 //! refuses to read a checkout that another user owns.
@@ -14,6 +14,11 @@ const GIVEN: &str = "LONGSHORE_COMMIT";
 const DIGITS: usize = 7;
 
 fn main() {
+    println!("cargo::rustc-check-cfg=cfg(has_worker)");
+    let is_linux = std::env::var("CARGO_CFG_TARGET_OS").is_ok_and(|os| os == "linux");
+    if is_linux && std::env::var_os("CARGO_FEATURE_WORKER").is_some() {
+        println!("cargo::rustc-cfg=has_worker");
+    }
     println!("cargo::rerun-if-env-changed={GIVEN}");
     let given = std::env::var(GIVEN).ok().filter(|commit| !commit.is_empty());
     if let Some(given) = &given {

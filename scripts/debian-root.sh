@@ -14,7 +14,8 @@ set -euo pipefail
 . "$(dirname "$0")/lib/apt.sh"
 
 packages=(docker.io docker-cli docker-registry rabbitmq-server iptables iproute2 procps busybox-static xz-utils bzip2
-    sqlite3)
+    sqlite3 uidmap rootlesskit slirp4netns)
+podman_packages=(podman crun netavark aardvark-dns passt catatonit nftables)
 # The registry package is left out, because systemd would start it.
 bootable_packages=(linux-image-amd64 initramfs-tools systemd-sysv udev dbus kmod apparmor xfsprogs
     docker.io docker-cli rabbitmq-server iptables iproute2 procps busybox-static sqlite3)
@@ -62,6 +63,7 @@ enter() {
 suite=$1 release=$1 debian=$cache/debian-$1
 shift
 case $suite in
+    trixie) packages+=("${podman_packages[@]}") ;;
     bootable) release=trixie packages=("${bootable_packages[@]}") ;;
     node) release=trixie packages=("${node_packages[@]}") ;;
 esac

@@ -11,7 +11,7 @@
 # `up` writes DIR/env, lines of NAME=value. Run again, it adds the services that DIR does not have yet, and leaves alone
 # those that run or were killed with `kill`. It uses a service that LONGSHORE_TEST_AMQP, _POSTGRES, _DOCKER_1, _DOCKER_2
 # or _REGISTRY names, if that service answers. With DOCKER_STORE=containerd, Engines of version 24 or newer use the
-# containerd image store in place of overlay2.
+# containerd image store in place of overlay2. With DOCKER_STORE=podman, the Engines are Podman.
 #
 #   --only NAME,...  start these, or `none`. A third Engine (docker-3) and an S3 server (s3) start only if named here;
 #                    rabbitmq-metrics enables RabbitMQ's Prometheus plugin

@@ -11,6 +11,9 @@ image:
   pullPolicy: IfNotPresent
 # Secrets with which Kubernetes pulls `image`. The images of steps use `worker.registry`.
 imagePullSecrets: []
+# Whether `helm install` fails at once if every node has a taint that keeps the coordinator away. The user who installs
+# must be allowed to list nodes.
+checkNodes: false
 
 broker:
   # The URL of RabbitMQ 3.10 or newer: `amqp://user:password@host:5672/vhost`. The chart stores the URL in a Secret, and
@@ -134,6 +137,8 @@ pools:
     # The devices of each node, for steps with `gpus`: CDI names, indices or UUIDs. Kubernetes must not also assign
     # these devices to pods.
     gpus: []
+    # The shared data sets that all of the pool's nodes have, as NAME: DIRECTORY. No directory may be a symbolic link.
+    datasets: {}
     # Lets pipelines start privileged services, such as a Docker Engine. Whoever can submit a run is then root on these
     # nodes.
     allowPrivileged: false

@@ -98,6 +98,8 @@ fn lasting_executions(entries: &[Entry]) -> BTreeSet<ExecutionId> {
             | Entry::FilesLost { .. }
             | Entry::Transferred { .. }
             | Entry::ImageResolved { .. }
+            | Entry::DatasetPinned { .. }
+            | Entry::WorkerLeft { .. }
             | Entry::ClockJumped { .. }
             | Entry::Reused { .. }
             | Entry::Followed { .. }

@@ -13,6 +13,7 @@ use crate::render::screen::LogWriter;
 pub(crate) fn init(command: &Command) -> Result<(), Failure> {
     let (default, format) = match command {
         Command::Coordinator(args) => ("info", args.fleet.log_format),
+        #[cfg(has_worker)]
         Command::Worker(args) => ("info", args.fleet.log_format),
         // Silence sqlx's warnings about slow statements, which are irrelevant to a user who is running a pipeline.
         _ => ("warn,sqlx=error", LogFormat::Text),

@@ -12,6 +12,11 @@
 //! - [`render`] prints, for people or as JSON. [`terminal`] hands the user's terminal to a debug session.
 //!
 //! All requests to a coordinator go through [`longshore_client`], even if the coordinator runs in this process.
+//!
+//! The program is also built without its worker, for systems other than Linux. `no_worker` then stands in for the
+//! modules that need one.
+
+#![cfg_attr(not(has_worker), allow(dead_code, unused_imports, reason = "the worker's commands use the rest"))]
 
 mod approvals;
 mod checkout;
@@ -19,10 +24,13 @@ mod cli;
 mod commands;
 mod daemon;
 mod default_pipeline;
+#[cfg(has_worker)]
 mod embedded;
 mod failure;
 mod follow;
 mod logging;
+#[cfg(not(has_worker))]
+mod no_worker;
 mod outputs;
 mod pipeline_file;
 mod render;
@@ -39,6 +47,8 @@ use longshore_protocol::version;
 
 use crate::cli::{Cli, Output};
 use crate::failure::Failure;
+#[cfg(not(has_worker))]
+use crate::no_worker::embedded;
 
 fn main() -> ExitCode {
     if let Some(exit_code) = longshore_inputs::rows::decode_parquet_if_asked() {

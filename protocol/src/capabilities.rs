@@ -57,8 +57,8 @@ pub enum Capability {
     /// The worker gives a step its share of a list of tests. Since 0.4.0.
     Split,
     /// The worker confines untrusted code in the ways that 0.5.0 has added, such as a sandbox's `cap_drop` and
-    /// `read_only`, shares the store of layers with the other workers of its Engine, and pushes with its own login.
-    /// Since 0.5.0. A worker without supervisors lacks this capability.
+    /// `read_only`, shares the store of layers with the other workers of its Engine, pushes with its own login, and
+    /// mounts shared data sets. Since 0.5.0. A worker without supervisors lacks this capability.
     Confinement,
     /// A capability from a later version. No worker of this version has it.
     #[serde(other)]
@@ -86,7 +86,7 @@ impl Capability {
             Self::Push => "`push`",
             Self::EquippedSandboxes => "a sandbox with services, volumes, GPUs or an entrypoint",
             Self::Split => "`split`",
-            Self::Confinement => "`login: worker`, or a sandbox with `cap_drop` or `read_only`",
+            Self::Confinement => "`datasets`, `login: worker`, or a sandbox with `cap_drop` or `read_only`",
             Self::Unknown => "something of a later version",
         }
     }

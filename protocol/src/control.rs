@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{AttemptId, Epoch, ExecutionId, Incarnation, RunId, WorkerId};
+use crate::ids::{AttemptId, DatasetName, Epoch, ExecutionId, Incarnation, RunId, WorkerId};
 use crate::outcome::CancelledBy;
 use crate::output::Offsets;
 use crate::pull::ImageRules;
@@ -151,6 +151,14 @@ pub enum Control {
         /// Workers before 0.4.0 ignore this field.
         #[serde(default, skip_serializing_if = "ImageRules::is_empty")]
         images: ImageRules,
+    },
+    /// A run needs to know which version of a shared data set the worker has (P39). The worker answers with
+    /// [`Scanned`](crate::event::Event::Scanned), after a scan that has begun later than this message arrived.
+    Scan {
+        /// The run that asks.
+        run: RunId,
+        /// The data set.
+        dataset: DatasetName,
     },
     /// No run needs these [`evictable`](crate::heartbeat::Heartbeat::evictable) snapshots (P27). The worker removes
     /// them in this order, until its disk usage is below the low watermark.

@@ -3,6 +3,8 @@
 //! A worker numbers its events, publishes them in order on one channel, and resends them until the broker confirms
 //! (P9). The coordinator ignores a number that it has seen. Where one is missing, it asks for [`Event::Records`].
 
+use std::collections::BTreeSet;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -10,9 +12,9 @@ pub use crate::ids::AttemptId;
 
 use crate::capabilities::{Capabilities, Capability};
 use crate::capacity::Capacity;
-use crate::features::{ImageContents, Outputs};
+use crate::features::{ImageContents, Outputs, ScanResult};
 use crate::hashes::ImageHash;
-use crate::ids::{EngineId, Incarnation, PoolName, RunId, StepName, WorkerId};
+use crate::ids::{DatasetName, EngineId, Incarnation, PoolName, RunId, StepName, WorkerId};
 use crate::observed::Observed;
 use crate::outcome::Outcome;
 use crate::output::Offsets;
@@ -83,6 +85,20 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         rate_limited: bool,
     },
+    /// The answer to [`Control::Scan`](crate::control::Control::Scan) (P39).
+    Scanned {
+        /// The data set.
+        dataset: DatasetName,
+        /// The runs that had asked before this scan began.
+        runs: BTreeSet<RunId>,
+        /// What the worker has found.
+        result: ScanResult,
+    },
+    /// An attempt has found that the worker's last scan of a data set is outdated (P39).
+    DatasetChanged {
+        /// The data set.
+        dataset: DatasetName,
+    },
 }
 
 /// What a worker says about itself when it starts.
@@ -117,6 +133,9 @@ pub struct Hello {
     /// The worker's pull policy for steps that set none. Workers before 0.4.0 have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pull: Option<PullPolicy>,
+    /// The shared data sets that the worker offers (P39).
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub datasets: BTreeSet<DatasetName>,
     /// The attempts that the worker took over from its previous process, and the ended attempts whose results the
     /// coordinator has not acknowledged yet.
     pub records: Vec<AttemptRecord>,

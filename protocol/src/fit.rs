@@ -35,6 +35,10 @@ impl MadeWith {
             (self.network != step.network, "it has another network"),
             (step.features.shape.gpus > 0, "devices are given only to a new container"),
             (self.shape.sudo != step.features.shape.sudo, "only one of the two has `sudo`"),
+            (
+                self.shape.datasets != step.features.shape.datasets || self.shape.has_unpinned_dataset(),
+                "its `datasets` may be other files",
+            ),
             (self.shape != step.features.shape, "it has other `caches`, `shm`, `tmpfs` or `ulimits`"),
             (!step.features.shares_containers(), "it does not know the step's services"),
             (step.features.entrypoint, "the entrypoint can only be read from an image or a snapshot"),

@@ -3,13 +3,15 @@
 //!
 //! Both travel through the heartbeat queue. They have no event number and are not resent or journalled.
 
+use std::collections::BTreeSet;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::capabilities::Capabilities;
 use crate::capacity::Capacity;
 use crate::event::AttemptRecord;
-use crate::ids::{AttemptId, EngineId, Epoch, Incarnation, PoolName, WorkerId};
+use crate::ids::{AttemptId, DatasetName, EngineId, Epoch, Incarnation, PoolName, WorkerId};
 use crate::inventory::Inventory;
 use crate::pull::{ImageKey, PullPolicy};
 use crate::secret::PublicKey;
@@ -108,6 +110,9 @@ pub struct Heartbeat {
     /// be lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pull: Option<PullPolicy>,
+    /// The worker's shared data sets, repeated in case its `hello` was lost.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub datasets: BTreeSet<DatasetName>,
     /// Attempts that are waiting for other attempts to free memory, CPUs or GPUs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub needs_room: Vec<AttemptId>,

@@ -235,6 +235,11 @@ name_type! {
     PoolName, "pool name", 64
 }
 
+name_type! {
+    /// A shared data set, which is a directory that the operator offers on some hosts (P39).
+    DatasetName, "name for a data set", 64
+}
+
 impl Default for PoolName {
     fn default() -> Self {
         Self(SmolStr::new_static("default"))

@@ -25,7 +25,7 @@
 //! of their metrics; [`http`], which builds their HTTP clients; [`encoding`], how they read text files;
 //! [`files`], for files that may be missing; [`backoff`], the pauses between retries; and their [`version`].
 //!
-//! The rules `P1` … `P37` are numbered in `docs/internals/protocol.md`, the promises 1 to 8 in `docs/internals/architecture.md`.
+//! The rules `P1` … `P39` are numbered in `docs/internals/protocol.md`, the promises 1 to 8 in `docs/internals/architecture.md`.
 
 pub mod backoff;
 pub mod broker;
@@ -71,7 +71,9 @@ pub mod version;
 pub mod wire;
 
 pub use hashes::{Blob, BlobHash, ImageHash};
-pub use ids::{Attempt, EngineId, Epoch, ExecutionId, Fence, Incarnation, PoolName, RunId, Shard, StepName, WorkerId};
+pub use ids::{
+    Attempt, DatasetName, EngineId, Epoch, ExecutionId, Fence, Incarnation, PoolName, RunId, Shard, StepName, WorkerId,
+};
 pub use outcome::{InfraCause, InfraStage, Outcome};
 pub use snapshot::SnapshotId;
 

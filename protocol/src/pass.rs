@@ -5,7 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::PoolName;
-use crate::policy::PoolRules;
+use crate::policy::{DatasetGrants, PoolRules};
 use crate::secret::{PublicKey, Sealed};
 
 /// The header in which a worker sends its pass (the proof of its identity), in addition to its token.
@@ -27,4 +27,7 @@ pub struct PassAnswer {
     pub pass: Option<Sealed>,
     /// What the policy allows in the worker's pool. `None` means that everything is allowed.
     pub rules: Option<PoolRules>,
+    /// Who may read the shared data sets.
+    #[serde(default, skip_serializing_if = "DatasetGrants::is_empty")]
+    pub datasets: DatasetGrants,
 }

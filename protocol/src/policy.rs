@@ -7,8 +7,9 @@ use glob::{MatchOptions, Pattern};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::DEFAULT_TENANT;
 use crate::features::Egress;
-use crate::ids::PoolName;
+use crate::ids::{DatasetName, PoolName};
 use crate::job::{Network, StepSpec};
 use crate::runners::RunnerPolicy;
 
@@ -30,6 +31,38 @@ pub struct Policy {
     /// The pushes that may use a worker's own login at a registry. By default, none may.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub worker_logins: Vec<LoginGrant>,
+    /// Who may read each shared data set. One that is not listed is only for the tenant `default`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub datasets: DatasetGrants,
+}
+
+/// The readers of shared data sets, by the data sets' names.
+pub type DatasetGrants = BTreeMap<String, DatasetGrant>;
+
+/// Who may read a shared data set.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DatasetGrant {
+    /// The tenants that may read the data set. `*` stands for all of them.
+    pub tenants: Vec<String>,
+    /// Whether pull requests from forks may read the data set, whatever `tenants` says.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub forks: bool,
+}
+
+/// The data sets of a step that its tenant may not read. The message does not reveal whether they exist.
+pub fn dataset_breaches(grants: &DatasetGrants, tenant: &str, step: &StepSpec) -> Vec<Breach> {
+    let may_read = |name: &DatasetName| match grants.get(name.as_str()) {
+        None => tenant == DEFAULT_TENANT,
+        Some(grant) if tenant.starts_with(FORK_TENANTS) => grant.forks,
+        Some(grant) => grant.tenants.iter().any(|it| it == tenant || it == "*"),
+    };
+    let refused = step.features.shape.datasets.iter().map(|mount| &mount.name).filter(|name| !may_read(name));
+    let breach = |name| Breach {
+        key: "datasets".to_owned(),
+        rule: "datasets".to_owned(),
+        message: format!("tenant {tenant} may not read the data set `{name}` (rule `datasets` of the policy)"),
+    };
+    refused.map(breach).collect()
 }
 
 /// Lets the runs of some branches and tags push with `login: worker`. A pull request never qualifies.

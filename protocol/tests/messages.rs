@@ -43,7 +43,7 @@ variants! {
     handover: Handover { Nothing, Live, Snapshot, Always, Cached }
     command: Command { Script, Argv }
     network: Network { None, Bridge }
-    event: Event { Hello, Accepted, Started, Finished, Records, Transfer, Resolved }
+    event: Event { Hello, Accepted, Started, Finished, Records, Transfer, Resolved, Scanned, DatasetChanged }
     phase: Phase { Preparing, Running, Snapshotting, Finished }
     outcome: Outcome { Passed, Failed, Signaled, TimedOut, OomKilled, Error, Cancelled, Skipped, Infra }
     cancelled_by: CancelledBy { User, Sibling, RunTimeout, NewerRun }
@@ -51,7 +51,7 @@ variants! {
     heartbeat: HeartbeatMessage { Heartbeat, Tick }
     stream: Stream { Stdout, Stderr }
     ending: Ending { Newline, Split, Eof }
-    control: Control { Abandon, Go, Heard, Secrets, Cancel, Settled, Sync, Listed, List, Resend, Stored, Follow, Release, RemoveSnapshot, Push, Fetch, Resolve, Evict, Drain, Debug, Refused }
+    control: Control { Abandon, Go, Heard, Secrets, Cancel, Settled, Sync, Listed, List, Resend, Stored, Follow, Release, RemoveSnapshot, Push, Fetch, Resolve, Scan, Evict, Drain, Debug, Refused }
 }
 
 /// The type and the JSON of every example.
@@ -93,7 +93,12 @@ fn see_event(message: &EventMessage, seen: &mut Seen) {
         Event::Finished(finished) => see_outcome(&finished.result.outcome, seen),
         Event::Hello(hello) => hello.records.iter().for_each(|record| see_phase(&record.phase, seen)),
         Event::Records { records } => records.iter().for_each(|record| see_phase(&record.phase, seen)),
-        Event::Accepted(_) | Event::Started(_) | Event::Transfer(_) | Event::Resolved { .. } => {}
+        Event::Accepted(_)
+        | Event::Started(_)
+        | Event::Transfer(_)
+        | Event::Resolved { .. }
+        | Event::Scanned { .. }
+        | Event::DatasetChanged { .. } => {}
     }
 }
 

@@ -10,6 +10,8 @@
 //! - [`attributes`], [`files`] and [`mounts`]: how both read extended attributes, delete trees and list mounts;
 //! - [`overlay`]: the layers of a container's root, and how a running container gets a new root.
 //!
+//! `mirror`, `mounts`, `network` and `overlay` exist only on Linux. A client on another system needs only the messages.
+//!
 //! The supervisor itself is this crate's binary (`src/main.rs`): process 1 of a container, a static program that starts
 //! commands, ends them, and keeps the output that the worker has not acknowledged.
 
@@ -23,8 +25,12 @@ pub mod files;
 pub mod full_disk;
 pub mod injection;
 pub mod mask;
+#[cfg(target_os = "linux")]
 pub mod mirror;
+#[cfg(target_os = "linux")]
 pub mod mounts;
+#[cfg(target_os = "linux")]
 pub mod network;
+#[cfg(target_os = "linux")]
 pub mod overlay;
 pub mod wire;

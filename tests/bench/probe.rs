@@ -70,6 +70,7 @@ impl Probe {
             version: "0".to_owned(),
             host: "probe".to_owned(),
             orphan_secs: None,
+            datasets: [].into(),
             pull: None,
             records: Vec::new(),
         };
@@ -123,6 +124,7 @@ impl Probe {
         let heartbeat = Heartbeat {
             key: None,
             needs_room: Vec::new(),
+            datasets: [].into(),
             images: Vec::new(),
             needs_secrets: Vec::new(),
             inventory: None,

@@ -1,5 +1,6 @@
 //! A worker's configuration.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
@@ -14,7 +15,7 @@ use longshore_protocol::job::StepSpec;
 use longshore_protocol::link::Socket;
 use longshore_protocol::pull::PullPolicy;
 use longshore_protocol::secret::SecretValue;
-use longshore_protocol::{PoolName, WorkerId};
+use longshore_protocol::{DatasetName, PoolName, WorkerId};
 use metrics_exporter_prometheus::PrometheusHandle;
 
 use crate::egress::EgressConfig;
@@ -86,6 +87,8 @@ pub struct Config {
     pub millicpus: Option<u64>,
     /// The devices for `resources.gpus`, as [`parse_devices`](longshore_engine::parse_devices) returns them.
     pub gpus: Vec<String>,
+    /// The shared data sets that steps can mount (P39). The Engine must see each directory at the same absolute path.
+    pub datasets: BTreeMap<DatasetName, PathBuf>,
     /// The directory for data that must survive a restart: the worker's id, its attempts and their output. Only one
     /// process can use the directory at a time.
     pub state_dir: PathBuf,
@@ -206,6 +209,7 @@ impl Config {
             memory_bytes: None,
             millicpus: None,
             gpus: Vec::new(),
+            datasets: BTreeMap::new(),
             pull_times_dir: state_dir.join("pulls"),
             state_dir,
             heartbeat: HEARTBEAT,

@@ -22,7 +22,7 @@
 //! | [`output`], [`report`] | send output, events and heartbeats |
 //! | [`state`] | what all tasks share: attempts, leases, the pool of waiting containers |
 //! | [`disk`] | what survives a crash |
-//! | [`metrics`], [`blobs`] | figures, sources |
+//! | [`metrics`], [`blobs`], `datasets` | figures, sources, shared data sets |
 //! | `remote`, [`egress`] | clients of the blob store and of registries; the proxy of steps |
 //! | [`config`], [`policy`], `limits`, `chain`, `costs`, [`error`], `files`, [`reports`] | plain data and rules |
 //!
@@ -32,6 +32,7 @@ pub mod blobs;
 mod chain;
 pub mod config;
 mod costs;
+mod datasets;
 mod debug;
 pub mod disk;
 pub mod egress;

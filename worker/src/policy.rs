@@ -223,7 +223,8 @@ pub(crate) fn shares_with_siblings(job: &Job) -> bool {
 /// For a sandbox that can run in a spare container, how many of them the worker may keep.
 pub(crate) fn spares_for(job: &Job) -> Option<usize> {
     let features = &job.spec.features;
-    let is_plain = features.services.is_empty() && features.members().is_empty() && features.shape.gpus == 0;
+    let has_plain_shape = features.shape.gpus == 0 && features.shape.datasets.is_empty();
+    let is_plain = features.services.is_empty() && features.members().is_empty() && has_plain_shape;
     let spares = features.sandbox.as_ref()?.spares.filter(|_| is_plain && !features.entrypoint && wants_root(job))?;
     spares.get().try_into().ok()
 }

@@ -96,6 +96,9 @@ spec:
         {{- with $pool.gpus }}
         - --gpus={{ join "," . }}
         {{- end }}
+        {{- range $name, $dir := $pool.datasets }}
+        - {{ printf "--dataset=%s=%s" $name $dir | quote }}
+        {{- end }}
         {{- if $pool.allowPrivileged }}
         - --allow-privileged
         {{- end }}
@@ -166,6 +169,12 @@ spec:
           mountPath: {{ $worker.stateHostPath }}
         - name: tmp
           mountPath: /tmp
+        {{- range $index, $dir := values (default dict $pool.datasets) | uniq | sortAlpha }}
+        - name: dataset-{{ $index }}
+          mountPath: {{ quote $dir }}
+          readOnly: true
+          mountPropagation: HostToContainer
+        {{- end }}
         {{- with $worker.docker.dataRoot }}
         - name: data-root
           mountPath: {{ . }}
@@ -207,6 +216,10 @@ spec:
       hostPath: {path: {{ $worker.stateHostPath }}, type: DirectoryOrCreate}
     - name: tmp
       emptyDir: {}
+    {{- range $index, $dir := values (default dict $pool.datasets) | uniq | sortAlpha }}
+    - name: dataset-{{ $index }}
+      hostPath: {path: {{ quote $dir }}, type: Directory}
+    {{- end }}
     {{- with $worker.docker.dataRoot }}
     - name: data-root
       hostPath: {path: {{ . }}, type: DirectoryOrCreate}

@@ -266,6 +266,8 @@ pub(crate) fn entry_saved(entry: &Entry) {
         | Entry::SnapshotDropped { .. }
         | Entry::Transferred { .. }
         | Entry::ImageResolved { .. }
+        | Entry::DatasetPinned { .. }
+        | Entry::WorkerLeft { .. }
         | Entry::ClockJumped { .. }
         | Entry::Followed { .. }
         | Entry::Detached { .. }

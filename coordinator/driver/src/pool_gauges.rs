@@ -30,7 +30,7 @@ impl PoolGauges {
         let mut loads: BTreeMap<&PoolName, Load> = BTreeMap::new();
         for worker in workers {
             let load = loads.entry(&worker.pool).or_default();
-            if worker.alive && !worker.left {
+            if worker.is_present() {
                 load.slots_free += worker.slots_free;
                 load.slots_busy += worker.slots.saturating_sub(worker.slots_free);
                 load.running += worker.running.unwrap_or(0) as usize + worker.sandboxes.map_or(0, usize::from);

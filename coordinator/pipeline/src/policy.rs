@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use longshore_protocol::PoolName;
-use longshore_protocol::policy::{Breach, FORK_TENANTS, OTHER_POOLS, Policy, PoolRules, StartImage};
+use longshore_protocol::policy::{Breach, FORK_TENANTS, OTHER_POOLS, Policy, PoolRules, StartImage, dataset_breaches};
+use longshore_protocol::{DatasetName, PoolName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -61,6 +61,10 @@ fn read(text: &str, diagnostics: &mut Diagnostics) -> Option<Policy> {
             check(PoolRules::check_pattern(pattern.text()), pattern.span.clone());
         }
     }
+    for dataset in root.get("datasets").map_or_default(Node::entries) {
+        let name = dataset.key.parse::<DatasetName>();
+        check(name.map(drop).map_err(|error| error.to_string()), dataset.key_span.clone());
+    }
     for (checked, node) in checks {
         check(checked, node.span.clone());
     }
@@ -107,20 +111,27 @@ pub fn breaches(policy: &Policy, tenant: &str, pipeline: &Pipeline) -> Vec<StepB
             Parent::Image(_) => step,
         };
         roots.insert(&step.name, root);
-        let Some(rules) = policy.of(&step.spec.pool).or(closed.as_ref()) else { continue };
-        let mut own =
-            rules.breaches(tenant, &step.spec, if root.name == step.name { image_of(step) } else { StartImage::None });
-        if root.spec.pool != step.spec.pool {
-            let mut inherited = root.spec.clone();
-            inherited.pool = step.spec.pool.clone();
-            let of_root = rules.breaches(tenant, &inherited, image_of(root)).into_iter();
-            own.extend(of_root.filter(|it| it.key == "image").map(|it| Breach { key: "from".to_owned(), ..it }));
-        }
+        let rules = policy.of(&step.spec.pool).or(closed.as_ref());
+        let mut own = rules.map_or_default(|rules| breaches_in_pool(rules, tenant, step, root));
+        own.extend(dataset_breaches(&policy.datasets, tenant, &step.spec));
         let own = own.into_iter().map(|breach| StepBreach { step: step.name.base().to_owned(), breach });
         found.extend(own.filter(|breach| seen.insert(breach.clone())));
         if found.len() >= BREACHES_MAX {
             break;
         }
+    }
+    found
+}
+
+/// Checks a step against the rules of its pool. `root` is the ancestor that names the step's image.
+fn breaches_in_pool(rules: &PoolRules, tenant: &str, step: &PlannedStep, root: &PlannedStep) -> Vec<Breach> {
+    let image = if root.name == step.name { image_of(step) } else { StartImage::None };
+    let mut found = rules.breaches(tenant, &step.spec, image);
+    if root.spec.pool != step.spec.pool {
+        let mut inherited = root.spec.clone();
+        inherited.pool = step.spec.pool.clone();
+        let of_root = rules.breaches(tenant, &inherited, image_of(root)).into_iter();
+        found.extend(of_root.filter(|it| it.key == "image").map(|it| Breach { key: "from".to_owned(), ..it }));
     }
     found
 }

@@ -224,6 +224,7 @@ fn features(step: &PlannedStep) -> Vec<String> {
     list("services", features.services.iter().map(|service| &*service.name).collect());
     list("push", features.push.iter().flat_map(|_| &names).map(String::as_str).collect());
     list("caches", features.shape.caches.iter().map(|cache| &*cache.path).collect());
+    list("datasets", features.shape.datasets.iter().map(|dataset| dataset.name.as_str()).collect());
     words.extend(features.entrypoint.then(|| "entrypoint".to_owned()));
     words.extend(features.shape.sudo.then(|| "sudo".to_owned()));
     words.extend(features.pull.map(|policy| format!("pull {}", pull::text(policy))));

@@ -125,6 +125,8 @@ fn step(step: &PlannedStep) -> Result<(), String> {
         return Err("`spec.sources` must be empty: the coordinator fills it from `sources`".to_owned());
     }
     limits::sources(step.sources.len())?;
+    let targets = step.sources.iter().map(|it| &*it.target).chain(step.inputs.iter().map(|it| &*it.target));
+    features::datasets::check_writable(&spec.features.shape, "the target", targets)?;
     for source in &step.sources {
         limits::source_path(&source.path)?;
         limits::absolute("the target", &source.target)?;

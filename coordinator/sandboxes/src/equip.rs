@@ -54,6 +54,7 @@ impl Sandboxes {
         shape.shm_bytes = extras.shm_bytes.or(shape.shm_bytes);
         shape.gpus = extras.gpus.unwrap_or(shape.gpus);
         shape.caches.extend_from_slice(&extras.caches);
+        shape.datasets.extend_from_slice(&extras.datasets);
         if extras.docker || extras.docker_image.is_some() {
             let engine = Service::docker();
             services.retain(|service| !service.docker);

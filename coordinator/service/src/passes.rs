@@ -33,15 +33,16 @@ impl Service {
         request: PassRequest,
     ) -> Result<PassAnswer, ServiceError> {
         let PassRequest { key, pool } = request;
-        let rules = self.policy().await?.of(&pool).cloned();
-        let Some(holder) = caller.holder() else { return Ok(PassAnswer { pass: None, rules }) };
+        let policy = self.policy().await?;
+        let (rules, datasets) = (policy.of(&pool).cloned(), policy.datasets);
+        let Some(holder) = caller.holder() else { return Ok(PassAnswer { pass: None, rules, datasets }) };
         let (text, changes) = WorkerPass::issue(&*self.store, worker, key.clone(), holder.stored, wall_ms()).await?;
         let pass =
             key.seal(&text).ok_or_else(|| ServiceError::BadRequest("the worker's public key is invalid".to_owned()))?;
         if !changes.is_empty() {
             self.save(changes).await?;
         }
-        Ok(PassAnswer { pass: Some(pass), rules })
+        Ok(PassAnswer { pass: Some(pass), rules, datasets })
     }
 
     /// Verifies a worker's identity credential (its pass). Returns `None` if this coordinator does not require such

@@ -4,9 +4,9 @@ use longshore_core::journal::Entry;
 use longshore_documents::policy::CurrentPolicy;
 use longshore_driver::feed::Subject;
 use longshore_pipeline::{Pipeline, StepBreach, breaches, parse_policy};
-use longshore_protocol::policy::{FORK_TENANTS, Policy};
+use longshore_protocol::policy::Policy;
 use longshore_protocol::process::{blocking, watch};
-use longshore_protocol::{Epoch, RunId};
+use longshore_protocol::{DEFAULT_TENANT, Epoch, RunId};
 use longshore_storage::store::documents::Collection as _;
 use longshore_wire::audit::Action;
 use parking_lot::Mutex;
@@ -82,7 +82,8 @@ impl Service {
     /// Checks an existing run against the current policy before any of its steps are executed again. The check is
     /// needed because older workers do not enforce the policy themselves.
     pub(crate) async fn check_policy_again(&self, run: RunId, tenant: &str) -> Result<(), ServiceError> {
-        if self.policy().await?.pools.is_empty() && !tenant.starts_with(FORK_TENANTS) {
+        let policy = self.policy().await?;
+        if policy.pools.is_empty() && policy.datasets.is_empty() && tenant == DEFAULT_TENANT {
             return Ok(());
         }
         match self.store.first_entry(run).await? {

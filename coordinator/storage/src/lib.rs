@@ -7,6 +7,7 @@
 
 pub mod backup;
 pub mod blobs;
+mod flush;
 pub mod history;
 pub mod logs;
 pub mod output_files;

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
-use longshore_core::view::WorkerView;
+use longshore_core::view::{WorkerState, WorkerView};
 use longshore_protocol::PoolName;
 use serde::{Deserialize, Serialize};
 
@@ -40,21 +40,6 @@ enum Order {
     Version,
 }
 
-/// Whether a worker takes steps. The states that need an operator are sorted first. Workers that are gone come last,
-/// because a fleet that scales has many of them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, strum::IntoStaticStr)]
-#[serde(rename_all = "snake_case")]
-#[strum(serialize_all = "snake_case")]
-pub(crate) enum WorkerState {
-    TokenRefused,
-    DiskFull,
-    Draining,
-    Drained,
-    Alive,
-    Lost,
-    Left,
-}
-
 /// One page of the table, with the choices that its filters offer.
 #[derive(Serialize)]
 pub(crate) struct WorkerTable {
@@ -73,32 +58,18 @@ pub(crate) struct WorkerTable {
     pages: usize,
 }
 
-impl WorkerState {
-    pub(crate) fn of(worker: &WorkerView) -> Self {
-        match worker {
-            WorkerView { left: true, .. } => Self::Left,
-            WorkerView { alive: false, .. } => Self::Lost,
-            WorkerView { token_refused: true, .. } => Self::TokenRefused,
-            WorkerView { disk_full: true, .. } => Self::DiskFull,
-            WorkerView { draining: true, running: None | Some(0), sandboxes: None, .. } => Self::Drained,
-            WorkerView { draining: true, .. } => Self::Draining,
-            WorkerView { .. } => Self::Alive,
-        }
-    }
-}
-
 impl WorkerTable {
     pub(crate) fn of(all: &[WorkerView], filter: &Filter) -> Self {
         let mut matching: Vec<&WorkerView> = all.iter().filter(|worker| filter.passes(worker)).collect();
         let mut states = BTreeMap::new();
         for worker in &matching {
-            *states.entry(WorkerState::of(worker)).or_default() += 1;
+            *states.entry(worker.state()).or_default() += 1;
         }
         if let Some(word) = filled(&filter.state) {
-            matching.retain(|worker| <&str>::from(WorkerState::of(worker)) == word);
+            matching.retain(|worker| <&str>::from(worker.state()) == word);
         }
         matching.sort_by(|one, other| filter.compare(one, other));
-        let alive = || matching.iter().filter(|worker| worker.alive && !worker.left);
+        let alive = || matching.iter().filter(|worker| worker.is_present());
         let versions: BTreeSet<&str> = all.iter().map(|worker| worker.version.as_str()).collect();
         let lines = LINES as usize;
         let pages = matching.len().div_ceil(lines).max(1);
@@ -135,7 +106,7 @@ impl Filter {
     fn compare(&self, one: &WorkerView, other: &WorkerView) -> Ordering {
         let by_host = || naturally(&one.host, &other.host);
         let by_column = match self.order {
-            Order::State => WorkerState::of(one).cmp(&WorkerState::of(other)),
+            Order::State => one.state().cmp(&other.state()),
             Order::Host => by_host(),
             Order::Pool => one.pool.cmp(&other.pool),
             Order::Slots => one.running.cmp(&other.running),

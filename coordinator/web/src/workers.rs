@@ -13,7 +13,7 @@ use longshore_wire::tokens::Scope;
 use serde_json::json;
 
 use crate::render::{Answer, page};
-use crate::worker_table::{Filter, WorkerState, WorkerTable};
+use crate::worker_table::{Filter, WorkerTable};
 
 /// How many of a worker's steps its line in the table names, and how many its own page lists. The coordinator's single
 /// writer task builds these lists, and can do nothing else in the meantime.
@@ -31,7 +31,7 @@ pub(crate) async fn list(
     let mut running = service.running_steps(&caller, ids, STEPS_IN_TABLE).await?;
     let lines = table.workers.iter().map(|worker| {
         let steps = running.remove(&worker.worker).unwrap_or_default();
-        json!({ "worker": worker, "state": WorkerState::of(worker), "steps": steps })
+        json!({ "worker": worker, "state": worker.state(), "steps": steps })
     });
     let lines: Vec<_> = lines.collect();
     Ok(page("workers.html", Some(&caller), &json!({ "filter": filter, "table": table, "lines": lines })))
@@ -47,7 +47,7 @@ pub(crate) async fn show(
     let mut running = service.running_steps(&caller, vec![id.clone()], STEPS_ON_PAGE).await?;
     let worker = service.worker(&id).ok_or(ServiceError::NotFound("worker"))?;
     let shown = json!({
-        "state": WorkerState::of(&worker),
+        "state": worker.state(),
         "worker": worker,
         "steps": running.remove(&id).unwrap_or_default(),
         "sees_all": caller.only().is_none(),

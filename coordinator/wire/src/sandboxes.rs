@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Not;
 
 use longshore_protocol::PoolName;
-use longshore_protocol::features::CacheDir;
+use longshore_protocol::features::{CacheDir, DatasetMount};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -34,6 +34,9 @@ pub struct Extras {
     /// Directories that stay on the host, and that the tenant's steps share.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub caches: Vec<CacheDir>,
+    /// The shared data sets that the main container can read.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub datasets: Vec<DatasetMount>,
     /// Whether the sandbox gets its own Docker Engine.
     #[serde(skip_serializing_if = "Not::not")]
     pub docker: bool,

@@ -1,11 +1,13 @@
-//! The flags that set how much memory and how many CPUs and GPUs a host offers to steps.
+//! The flags that set which memory, CPUs, GPUs and shared data sets a host offers to steps.
 
-use clap::{Arg, Args};
+use clap::Args;
 use longshore_engine::parse_devices;
 use longshore_pipeline::size_bytes;
+use longshore_protocol::DatasetName;
 use longshore_protocol::capacity::millicpus;
 use longshore_worker::Config;
 
+use super::datasets::{self, Offer};
 use super::guards::GuardArgs;
 use super::images::ImageArgs;
 use crate::failure::Failure;
@@ -25,6 +27,10 @@ pub(crate) struct CapacityArgs {
     #[arg(long, env = "LONGSHORE_GPUS", value_name = "DEVICES", value_parser = parse_devices)]
     host_gpus: Option<Devices>,
 
+    /// Offer this directory to steps with `datasets`, read-only; may be repeated
+    #[arg(long, env = "LONGSHORE_DATASETS", value_name = "NAME=DIR", value_delimiter = ',', value_parser = datasets::offer)]
+    host_dataset: Vec<Offer>,
+
     #[command(flatten)]
     guards: GuardArgs,
 
@@ -40,23 +46,22 @@ impl CapacityArgs {
         self.host_gpus.as_ref().map_or(0, Vec::len)
     }
 
+    pub(crate) fn offers(&self, dataset: &DatasetName) -> bool {
+        self.host_dataset.iter().any(|(name, _)| name == dataset)
+    }
+
     /// Applies these capacity, limit and image flags to a worker's configuration. `config.slots` must already be set.
     pub(crate) fn apply(self, config: Config) -> Result<Config, Failure> {
-        let Self { host_memory, host_cpus, host_gpus, guards, images } = self;
+        let Self { host_memory, host_cpus, host_gpus, host_dataset, guards, images } = self;
         let config = images.apply(config)?;
         guards.apply(Config {
             memory_bytes: host_memory,
             millicpus: host_cpus,
             gpus: host_gpus.unwrap_or_default(),
+            datasets: datasets::checked(host_dataset)?,
             ..config
         })
     }
-}
-
-/// Renames the flag `--host-gpus` to `--gpus`. `longshore batch` keeps the longer name, because there `--gpus` is the
-/// number of GPUs per row.
-pub(super) fn plain_gpus(flag: Arg) -> Arg {
-    flag.long("gpus")
 }
 
 fn memory(text: &str) -> Result<u64, String> {

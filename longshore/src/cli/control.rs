@@ -2,12 +2,12 @@
 
 use clap::{Args, ValueEnum};
 
-use super::capacity::plain_gpus;
 use super::daemons::SLOTS_MAX;
+use super::without_host_prefix;
 use super::{GrantArgs, Remote};
 
 #[derive(Args, Debug)]
-#[command(mut_arg("host_gpus", plain_gpus))]
+#[command(mut_args(without_host_prefix))]
 pub(crate) struct RetryArgs {
     /// The run: its id, its short id, its commit, or `last`
     #[arg(default_value = "last")]

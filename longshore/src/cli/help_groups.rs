@@ -62,6 +62,7 @@ pub(super) const FLAGS: &[FlagGroup] = &[
             "user",
             "fresh",
             "cache",
+            "dataset",
             "entrypoint",
         ],
     },
@@ -137,7 +138,18 @@ pub(super) const FLAGS: &[FlagGroup] = &[
     FlagGroup {
         heading: "This machine",
         commands: &["run", "batch", "retry", "up", "worker"],
-        flags: &["slots", "docker", "host-memory", "host-cpus", "host-gpus", "gpus", "secrets-file", "approve"],
+        flags: &[
+            "slots",
+            "docker",
+            "host-memory",
+            "host-cpus",
+            "host-gpus",
+            "gpus",
+            "host-dataset",
+            "dataset",
+            "secrets-file",
+            "approve",
+        ],
     },
     FlagGroup {
         heading: "What steps may do on this machine",

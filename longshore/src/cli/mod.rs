@@ -4,14 +4,18 @@
 #![allow(clippy::doc_markdown)]
 
 mod backup;
+#[cfg(has_worker)]
 mod capacity;
 mod cleanup;
 mod containers;
 mod control;
 mod daemons;
+mod datasets;
+#[cfg(has_worker)]
 mod guards;
 mod help;
 mod help_groups;
+#[cfg(has_worker)]
 mod images;
 mod ls;
 mod project;
@@ -21,22 +25,24 @@ mod sandboxes;
 mod secrets;
 mod service;
 mod webhooks;
+#[cfg(has_worker)]
+mod worker;
 
 use std::path::PathBuf;
 use std::sync::LazyLock;
 
 use clap::builder::TypedValueParser as _;
-use clap::{ArgGroup, Args, Parser, Subcommand, ValueEnum};
+use clap::{Arg, ArgGroup, Args, Parser, Subcommand, ValueEnum};
 use longshore_protocol::RunId;
 
 pub(crate) use self::backup::{BackupArgs, RestoreArgs};
+#[cfg(has_worker)]
 pub(crate) use self::capacity::CapacityArgs;
-use self::capacity::plain_gpus;
 pub(crate) use self::cleanup::{GcArgs, KeepArgs, PinArgs, SnapshotsArgs};
 pub(crate) use self::containers::{DockerApiArgs, ImagesArgs, ImagesCommand};
 pub(crate) use self::control::{ApproveArgs, CancelArgs, Only, RepeatArgs, RetryArgs};
 use self::daemons::SLOTS_MAX;
-pub(crate) use self::daemons::{CoordinatorArgs, FleetArgs, HealthArgs, LogFormat, PlaceArgs, WorkerArgs};
+pub(crate) use self::daemons::{CoordinatorArgs, FleetArgs, HealthArgs, LogFormat, PlaceArgs};
 pub(crate) use self::help::command;
 pub(crate) use self::ls::LsArgs;
 pub(crate) use self::project::{CompletionArgs, InitArgs, Language};
@@ -44,10 +50,12 @@ pub(crate) use self::repositories::{AddArgs, RepoArgs, RepoCommand};
 pub(crate) use self::rows::{BatchArgs, ContainerArgs, RecordFormat, ResultsArgs, RowArgs, SelectArgs};
 pub(crate) use self::sandboxes::{ExecPlace, NewSandbox, SandboxArgs, SandboxCommand};
 pub(crate) use self::secrets::{SecretArgs, SecretCommand};
-pub(crate) use self::service::{
-    AuditArgs, DebugArgs, DrainArgs, PolicyArgs, PolicyCommand, TokenArgs, TokenCommand, UpArgs,
-};
+pub(crate) use self::service::{AuditArgs, DebugArgs, DrainArgs, PolicyArgs, PolicyCommand, TokenArgs, TokenCommand};
 pub(crate) use self::webhooks::{WebhookArgs, WebhookCommand};
+#[cfg(has_worker)]
+pub(crate) use self::worker::{UpArgs, WorkerArgs};
+#[cfg(not(has_worker))]
+use crate::no_worker::{CapacityArgs, IgnoredArgs as UpArgs, IgnoredArgs as WorkerArgs};
 
 /// The text for `--version`. It is stored in a static, because clap needs a `'static` string.
 static VERSION: LazyLock<String> = LazyLock::new(longshore_protocol::version::full);
@@ -226,6 +234,16 @@ pub(crate) struct GrantArgs {
     pub(crate) capacity: CapacityArgs,
 }
 
+/// Renames the flags `--host-gpus` and `--host-dataset` to `--gpus` and `--dataset`. `longshore batch` keeps the longer
+/// names, because there the short ones say what each row gets.
+fn without_host_prefix(flag: Arg) -> Arg {
+    match flag.get_id().as_str() {
+        "host_gpus" => flag.long("gpus"),
+        "host_dataset" => flag.long("dataset"),
+        _ => flag,
+    }
+}
+
 /// Parses a boolean strictly, so that a misspelt "no" in an environment variable cannot turn on a flag that grants
 /// rights.
 fn switch(text: &str) -> Result<bool, &'static str> {
@@ -237,7 +255,7 @@ fn switch(text: &str) -> Result<bool, &'static str> {
 }
 
 #[derive(Args, Debug)]
-#[command(mut_arg("host_gpus", plain_gpus))]
+#[command(mut_args(without_host_prefix))]
 pub(crate) struct RunArgs {
     #[command(flatten)]
     pub(crate) pipeline: PipelineArgs,

@@ -178,6 +178,10 @@ pub(crate) struct ContainerArgs {
     #[arg(long, value_name = "N")]
     pub(crate) gpus: Option<String>,
 
+    /// Mount this shared data set, read-only; may be repeated [default path: /data/NAME]
+    #[arg(long, value_name = "NAME[:PATH]", value_parser = super::datasets::mount)]
+    pub(crate) dataset: Vec<longshore_protocol::features::DatasetMount>,
+
     /// Network access: none, internet (public addresses only), or bridge (everything that the Docker Engine can reach)
     /// [default: none]
     #[arg(long)]

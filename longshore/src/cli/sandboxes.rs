@@ -107,6 +107,10 @@ pub(crate) struct NewSandbox {
     #[arg(long, value_name = "PATH[=KEY]")]
     pub(crate) cache: Vec<String>,
 
+    /// Mount this shared data set, read-only; may be repeated [default path: /data/NAME]
+    #[arg(long, value_name = "NAME[:PATH]", value_parser = super::datasets::mount)]
+    pub(crate) dataset: Vec<longshore_protocol::features::DatasetMount>,
+
     /// Give the sandbox its own Docker Engine; the worker needs --allow-privileged
     #[arg(long)]
     pub(crate) docker: bool,

@@ -1,56 +1,12 @@
-//! The arguments of `longshore up`, `token`, `policy`, `audit`, `drain` and `debug`.
+//! The arguments of `longshore token`, `policy`, `audit`, `drain` and `debug`.
 
-use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use longshore_pipeline::duration_ms;
 use longshore_wire::tokens::Scope;
-use longshore_worker::config::FAILED_FOR;
 
-use super::capacity::{CapacityArgs, plain_gpus};
-use super::daemons::SLOTS_MAX;
-use super::sandboxes::ServedArgs;
-use super::{KeepArgs, Remote, RowArgs};
-
-#[derive(Args, Debug)]
-#[command(mut_arg("host_gpus", plain_gpus))]
-pub(crate) struct UpArgs {
-    /// Address on which the web UI and the API listen; an address other than loopback requires a token
-    #[arg(long, env = "LONGSHORE_LISTEN", value_name = "ADDRESS", default_value = "127.0.0.1:7420")]
-    pub(crate) listen: SocketAddr,
-
-    /// Token that commands must send and the web UI asks for; it has every scope [default: no token is required]
-    #[arg(long, env = "LONGSHORE_TOKEN", hide_env_values = true, value_name = "TOKEN")]
-    pub(crate) token: Option<String>,
-
-    /// How many steps run at the same time [default: number of cores]
-    #[arg(long, env = "LONGSHORE_SLOTS", value_parser = clap::value_parser!(u32).range(1..=SLOTS_MAX))]
-    pub(crate) slots: Option<u32>,
-
-    #[command(flatten)]
-    pub(crate) capacity: CapacityArgs,
-
-    /// Address of the Docker Engine [default: the one that the docker command uses]
-    #[arg(long, env = "LONGSHORE_DOCKER", value_name = "ADDRESS")]
-    pub(crate) docker: Option<String>,
-
-    /// Allow privileged services and `docker: true`; anyone who may submit then is root on the Docker host
-    #[arg(long, env = "LONGSHORE_ALLOW_PRIVILEGED", value_parser = super::switch)]
-    pub(crate) allow_privileged: bool,
-
-    /// Seconds to keep the stopped container of a failed step for `longshore debug`; 0 keeps none
-    #[arg(long, env = "LONGSHORE_FAILED_FOR", value_name = "SECONDS", default_value_t = FAILED_FOR.as_secs())]
-    pub(crate) failed_for: u64,
-
-    #[command(flatten)]
-    pub(crate) sandboxes: ServedArgs,
-    #[command(flatten)]
-    pub(crate) repositories: super::repositories::ServedRepositories,
-
-    #[command(flatten)]
-    pub(crate) keep: KeepArgs,
-}
+use super::{Remote, RowArgs};
 
 #[derive(Args, Debug)]
 pub(crate) struct TokenArgs {

@@ -9,8 +9,7 @@ use longshore_pipeline::{self as pipeline, Pipeline, PipelineErrors};
 use longshore_protocol::RunId;
 use serde_json::{Map, Value, json};
 
-use super::run::here;
-use super::{results, submit};
+use super::{here, results, submit};
 use crate::checkout::Local;
 use crate::cli::{BatchArgs, ContainerArgs, Output};
 use crate::failure::{EXIT_CANCELLED, Failure};
@@ -33,7 +32,7 @@ pub(super) async fn run(args: BatchArgs, output: Output) -> Result<u8, Failure> 
         if let Some(up) = runs::fleet_if_any(&args.remote)? {
             submit::print_link(&up, run, output);
         }
-        Box::pin(here(run, pipeline, dir, &args.here, output)).await?
+        Box::pin(here::run_pipeline(run, pipeline, dir, &args.here, output)).await?
     };
     if code != EXIT_CANCELLED {
         let client = Runs::open(&args.remote)?.client(run)?;
@@ -95,10 +94,11 @@ impl Text {
     /// Adds the settings that apply to both the prepare step and the step for the rows. An environment variable that
     /// contains a `${{ }}` template is added only if `fits` accepts its value.
     fn shared_keys(&mut self, args: &BatchArgs, fits: impl Fn(&str) -> bool) {
-        let ContainerArgs { env, secret, workdir, user, network, allow_host, .. } = &args.container;
+        let ContainerArgs { env, secret, workdir, user, network, allow_host, dataset, .. } = &args.container;
         let env = env.iter().filter(|(_, value)| !value.contains("${{") || fits(value));
         self.set("  env", "--env", env.map(|(name, value)| (name.clone(), json!(value))).collect::<Map<_, _>>());
         self.set("  secrets", "--secret", secret.clone());
+        self.set("  datasets", "--dataset", json!(dataset));
         self.set("  workdir", "--workdir", workdir.as_deref());
         self.set("  user", "--user", user.as_deref());
         self.set("  network", "--network", network.as_deref());

@@ -4,10 +4,10 @@ use longshore_protocol::debug::{BATCH_MAX, DebugOrder, DebugRequest};
 use tokio::sync::mpsc;
 
 use super::attend::attend;
+use super::here;
 use super::row_name::{find_row, require_one};
 use super::step_name::find_step;
 use crate::cli::DebugArgs;
-use crate::embedded::{self, find_engine};
 use crate::failure::Failure;
 use crate::runs::{self, Runs};
 use crate::terminal;
@@ -32,7 +32,7 @@ pub(super) async fn run(args: DebugArgs) -> Result<u8, Failure> {
                 let lineage =
                     lineage.map_err(|reason| Failure::infra(format!("run {run} cannot be read: {reason}")))?;
                 let order = DebugOrder { request: request.clone(), lineage };
-                embedded::debug(state, find_engine(args.docker.as_deref()).await?, order, to_send, received).await
+                here::debug(state, args.docker.as_deref(), order, to_send, received).await
             }
         }
     };

@@ -1,17 +1,14 @@
 //! `longshore gc`: deletes old runs, and data that nothing refers to any more.
 
-use longshore_driver::retention::Inventory;
-use longshore_storage::reserve::Reserve;
-
+use super::here;
 use crate::cli::{GcArgs, Output};
-use crate::embedded::cleanup;
-use crate::embedded::retention::{Cleanup, Collected, Scope};
 use crate::failure::Failure;
 use crate::render::format::{bytes, counted, local_time};
 use crate::render::style::Style;
 use crate::render::table::Table;
 use crate::render::{json, screen};
 use crate::runs::Runs;
+use crate::state_dir::Collected;
 
 pub(super) async fn run(args: &GcArgs, output: Output) -> Result<u8, Failure> {
     let collected = match Runs::open(&args.of.remote)? {
@@ -21,18 +18,7 @@ pub(super) async fn run(args: &GcArgs, output: Output) -> Result<u8, Failure> {
             }
             Collected { garbage: client.gc(args.dry_run).await?, ..Collected::default() }
         }
-        Runs::OnThisMachine(state) => {
-            let docker = args.of.docker.as_deref();
-            Reserve::of(&state.history().up_dir()).release_for_start();
-            // Clean up interrupted runs first, because a run that still has containers is not deleted.
-            let interrupted = cleanup::interrupted(&state, docker, args.dry_run).await.unwrap_or_else(|failure| {
-                let (reason, _) = failure.into_text_and_hint();
-                screen::note(&format!("longshore: the containers of interrupted runs stay: {reason}"));
-                Vec::new()
-            });
-            let cleanup = Cleanup { state: &state, keep: args.keep, docker, scope: Scope::All };
-            Collected { interrupted, ..cleanup.collect(&mut Inventory::default(), args.dry_run).await? }
-        }
+        Runs::OnThisMachine(state) => here::gc(&state, args).await?,
     };
     if collected.held_by_up > 0 {
         let runs = counted(collected.held_by_up as u64, "run");

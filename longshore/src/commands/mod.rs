@@ -9,13 +9,13 @@ mod cancel;
 mod completion;
 mod coordinator;
 mod debug;
-mod docker;
 mod doctor;
 mod drain;
 mod gc;
 mod get;
 mod health;
-mod images;
+#[cfg(has_worker)]
+mod here;
 mod init;
 pub(crate) mod log_tail;
 mod login;
@@ -30,7 +30,6 @@ mod repo;
 mod results;
 mod retry;
 mod row_name;
-mod run;
 mod sandbox;
 mod schema;
 mod secret;
@@ -39,15 +38,15 @@ mod snapshots;
 mod step_name;
 mod submit;
 mod token;
-mod up;
 mod watch;
 mod webhook;
 mod why;
-mod worker;
 mod workers;
 
 use crate::cli::{Cli, Command};
 use crate::failure::Failure;
+#[cfg(not(has_worker))]
+use crate::no_worker::here;
 
 /// Runs a command and returns its exit code. Commands that follow a run return the code for the run's outcome.
 pub(crate) async fn run(cli: Cli) -> Result<u8, Failure> {
@@ -58,9 +57,9 @@ pub(crate) async fn run(cli: Cli) -> Result<u8, Failure> {
         Command::Login(args) => login::login(args, output).await,
         Command::Logout => login::logout(output),
         Command::Webhook(args) => webhook::run(args, output).await,
-        Command::Run(args) => Box::pin(run::run(args, output)).await,
+        Command::Run(args) => Box::pin(here::run(args, output)).await,
         Command::Batch(args) => Box::pin(batch::run(*args, output)).await,
-        Command::Up(args) => Box::pin(up::run(args, output)).await,
+        Command::Up(args) => Box::pin(here::up(args, output)).await,
         Command::Plan(args) => plan::run(&args, output),
         Command::Schema => schema::run(),
         Command::Submit(args) => submit::run(args, output).await,
@@ -74,8 +73,8 @@ pub(crate) async fn run(cli: Cli) -> Result<u8, Failure> {
         Command::Debug(args) => Box::pin(debug::run(args)).await,
         Command::Repo(args) => Box::pin(repo::run(args, output)).await,
         Command::Sandbox(args) => Box::pin(sandbox::run(args, output)).await,
-        Command::Docker(args) => Box::pin(docker::run(args, output)).await,
-        Command::Images(args) => Box::pin(images::run(args, output)).await,
+        Command::Docker(args) => Box::pin(here::docker(args, output)).await,
+        Command::Images(args) => Box::pin(here::images(args, output)).await,
         Command::Retry(args) => Box::pin(retry::run(args, output)).await,
         Command::Repeat(args) => Box::pin(repeat::run(&args, output)).await,
         Command::Approve(args) => approve::run(&args, output).await,
@@ -96,6 +95,6 @@ pub(crate) async fn run(cli: Cli) -> Result<u8, Failure> {
         Command::Backup(args) => Box::pin(backup::backup(&args, output)).await,
         Command::Restore(args) => Box::pin(backup::restore(&args, output)).await,
         Command::Coordinator(args) => Box::pin(coordinator::run(args)).await,
-        Command::Worker(args) => Box::pin(worker::run(args)).await,
+        Command::Worker(args) => Box::pin(here::worker(args)).await,
     }
 }

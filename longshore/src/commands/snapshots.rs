@@ -5,8 +5,8 @@ use std::cmp::Reverse;
 use longshore_wire::retention::ListedSnapshot;
 use longshore_wire::workers::Hosts;
 
+use super::here;
 use crate::cli::{Output, SnapshotsArgs};
-use crate::embedded::retention;
 use crate::failure::Failure;
 use crate::render::format::{bytes, counted};
 use crate::render::style::Style;
@@ -18,7 +18,7 @@ pub(super) async fn run(args: &SnapshotsArgs, output: Output) -> Result<u8, Fail
     let runs = Runs::open(&args.remote)?;
     let mut snapshots = match &runs {
         Runs::OnFleet(client) => client.snapshots().await?,
-        Runs::OnThisMachine(state) => retention::snapshots(state, args.docker.as_deref()).await?,
+        Runs::OnThisMachine(state) => here::snapshots(state, args.docker.as_deref()).await?,
     };
     snapshots.sort_by_key(|snapshot| Reverse(snapshot.kept_by.as_ref().map(|kept| kept.run)));
     let text = match output {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use longshore_coordinator::CoordinatorError;
 use longshore_protocol::backoff::Backoff;
 use longshore_protocol::broker::amqp::{AmqpBroker, shown_address};
+#[cfg(has_worker)]
 use longshore_worker::WorkerError;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio_util::sync::CancellationToken;
@@ -98,6 +99,7 @@ pub(crate) fn coordinator_failure(error: &CoordinatorError) -> Failure {
 
 /// Classifies a worker's error as bad input or an infrastructure failure. Adds no hint, because the error's message
 /// already says what to do.
+#[cfg(has_worker)]
 pub(crate) fn worker_failure(error: &WorkerError) -> Failure {
     match error {
         WorkerError::NoSlots | WorkerError::Registry { .. } | WorkerError::Listen { .. } => {

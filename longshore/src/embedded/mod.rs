@@ -78,6 +78,7 @@ impl Settings {
         let secrets = secrets::given(pipeline, grants.secrets_file.as_deref())?;
         let capacity = grants.capacity.clone();
         check_gpus(pipeline, capacity.gpus())?;
+        check_datasets(pipeline, &capacity)?;
         let asking = || pipeline.steps.iter().filter(|step| step.approval.is_some()).map(|step| step.name.as_str());
         // Compare only the part of the name before `[`, because the instances of a matrix that is computed at run time
         // do not exist yet.
@@ -105,6 +106,21 @@ fn check_gpus(pipeline: &Pipeline, given: usize) -> Result<(), Failure> {
     };
     Err(Failure::input(format!("{wanted}, and this machine was given {given}"))
         .hint("name its devices, as in `--gpus 0,1` (for `batch`: `--host-gpus`), or in LONGSHORE_GPUS"))
+}
+
+/// Refuses a step with a data set that this machine does not offer.
+fn check_datasets(pipeline: &Pipeline, capacity: &CapacityArgs) -> Result<(), Failure> {
+    for step in &pipeline.steps {
+        if let Some(name) = step.spec.features.shape.datasets.iter().map(|it| &it.name).find(|it| !capacity.offers(it))
+        {
+            return Err(Failure::input(format!(
+                "step `{}` reads the data set {name}, which this machine was not given",
+                step.name
+            ))
+            .hint(format!("name its directory, as in `--dataset {name}=DIR` (for `batch`: `--host-dataset`)")));
+        }
+    }
+    Ok(())
 }
 
 /// How many steps run at the same time by default: one per core.

@@ -16,12 +16,12 @@ use longshore_storage::history::{Owner, UpWriter};
 use longshore_storage::logs::chunks::ChunkFiles;
 use longshore_wire::retention::Garbage;
 use longshore_wire::retention::ListedSnapshot;
-use serde::Serialize;
 
 use super::engine::{engine_failure, find_engine, with_store};
 use super::host_caches::Unused;
 use crate::cli::KeepArgs;
 use crate::failure::Failure;
+use crate::state_dir::Collected;
 use crate::state_dir::{StateDir, UpLock, unusable};
 
 /// By default, runs are kept for a month, so that they outlast a holiday.
@@ -52,22 +52,6 @@ pub(crate) enum Scope<'a> {
     OfUp(&'a OwnRuns),
     /// All runs that no process is running.
     All,
-}
-
-/// What a cleanup deleted, or would delete. On a fleet only `garbage` is filled in, because workers remove their own
-/// caches, images and containers.
-#[derive(Default, Serialize)]
-pub(crate) struct Collected {
-    #[serde(flatten)]
-    pub(crate) garbage: Garbage,
-    /// The cache directories, by the names of their volumes.
-    pub(crate) caches: Vec<String>,
-    pub(crate) built_images: Vec<String>,
-    /// The runs that left containers behind because their process was killed.
-    pub(crate) interrupted: Vec<RunId>,
-    /// The number of expired runs that cannot be deleted because a running `longshore up` has locked their database.
-    #[serde(skip)]
-    pub(crate) held_by_up: usize,
 }
 
 pub(super) fn limits(keep: KeepArgs) -> Retention {

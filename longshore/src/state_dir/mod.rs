@@ -16,6 +16,7 @@
 //! Containers are cleaned up only if a [lock](RunLock) proves that their process is dead. Containers without a lock
 //! file here belong to another user or machine.
 
+mod collected;
 mod lock;
 mod login;
 mod retention;
@@ -31,6 +32,7 @@ use longshore_protocol::files::unless_missing;
 use longshore_protocol::{EngineId, RunId, WorkerId};
 use longshore_storage::history::History;
 
+pub(crate) use self::collected::Collected;
 pub(crate) use self::lock::{LockNote, RunLock};
 pub(crate) use self::login::Login;
 pub(crate) use self::up::{UpDir, UpLock};

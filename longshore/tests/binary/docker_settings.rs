@@ -25,7 +25,7 @@ fn serve(socket: &Path, body: &'static str) {
 }
 
 #[test]
-fn podman_is_refused_by_name() {
+fn an_old_podman_is_refused_by_name() {
     let sandbox = Sandbox::new();
     sandbox.file("p.yaml", &format!("name: p\nsteps: [{{name: a, image: {BUSYBOX}, run: 'true'}}]\n"));
     serve(&sandbox.path("podman.sock"), PODMAN);
@@ -41,7 +41,7 @@ fn podman_is_refused_by_name() {
         let output = podman(args);
         let said = stderr(&output);
         assert_eq!((exit_code(&output), said.lines().count()), (3, 1), "{said}");
-        assert!(said.contains("Podman 4.3.1") && said.contains("is not supported"), "{said}");
+        assert!(said.contains("Podman 4.3.1") && said.contains("at least Podman 5"), "{said}");
         assert!(said.contains("name a Docker Engine with --docker"), "{said}");
     }
     assert!(!sandbox.state().exists(), "nothing is created before Docker is found");
@@ -49,7 +49,7 @@ fn podman_is_refused_by_name() {
     assert_eq!(exit_code(&output), 3);
     let docker = objects(&stdout(&output)).into_iter().find(|check| check["name"] == "Docker").unwrap();
     assert_eq!(docker["state"], "problem");
-    assert!(docker["found"].as_str().unwrap().contains("Podman is not supported"), "{docker}");
+    assert!(docker["found"].as_str().unwrap().contains("at least Podman 5"), "{docker}");
 }
 
 /// `docker run` also passes Docker's proxy settings to containers. A proxy's address may hold a password, and a

@@ -5,6 +5,7 @@
 
 mod builds;
 mod caches;
+mod datasets;
 mod egress;
 mod outputs;
 mod privileges;
@@ -26,6 +27,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::builds::{Build, ImageContents};
 pub use self::caches::CacheDir;
+pub use self::datasets::{DatasetMount, DatasetSource, DatasetVersion, ScanResult};
 pub use self::egress::{Egress, HostPattern, normal_host};
 pub use self::outputs::{Input, OutputFiles, Outputs, SERVICE_LOGS_DIR};
 pub use self::privileges::LinuxCapabilities;
@@ -139,10 +141,8 @@ impl Features {
             .with_if(self.push.is_some(), Capability::Push)
             .with_if(self.split.is_some(), Capability::Split)
             .with_if(!self.members().is_empty(), Capability::EquippedSandboxes)
-            .with_if(
-                self.members().iter().any(Member::is_confined) || self.uses_worker_login(),
-                Capability::Confinement,
-            )
+            .with_if(self.members().iter().any(Member::is_confined), Capability::Confinement)
+            .with_if(self.uses_worker_login() || !self.shape.datasets.is_empty(), Capability::Confinement)
     }
 
     /// Whether the step pushes with its worker's own login at the registry.
@@ -200,8 +200,12 @@ impl Features {
 
     /// Whether the step can run in a container that was made for another step, and vice versa. Services and GPUs rule
     /// this out: service names are written to the container's `/etc/hosts`, and a container keeps its devices for life.
-    /// A sandbox never shares its container, and a push has none.
+    /// So does a data set without a pinned version. A sandbox never shares its container, and a push has none.
     pub fn shares_containers(&self) -> bool {
-        self.services.is_empty() && self.shape.gpus == 0 && self.sandbox.is_none() && self.push.is_none()
+        self.services.is_empty()
+            && self.shape.gpus == 0
+            && !self.shape.has_unpinned_dataset()
+            && self.sandbox.is_none()
+            && self.push.is_none()
     }
 }

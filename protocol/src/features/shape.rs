@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::CacheDir;
+use super::{CacheDir, DatasetMount};
 use crate::serialize::is_default;
 
 /// The settings of a container that cannot be changed once it exists. Only steps with equal settings share a container.
@@ -15,6 +15,9 @@ pub struct Shape {
     /// Directories that stay on the host between runs.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub caches: Vec<CacheDir>,
+    /// The host's shared data sets that the container can read.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub datasets: Vec<DatasetMount>,
     /// The size of `/dev/shm`. `None` means the Docker Engine's default, 64 MiB.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shm_bytes: Option<u64>,
@@ -37,9 +40,20 @@ pub struct Shape {
 }
 
 impl Shape {
-    /// The mount points of the container's caches and tmpfs directories.
+    /// The mount points of the container's caches, data sets and tmpfs directories.
     pub fn mount_points(&self) -> impl Iterator<Item = &String> {
-        self.caches.iter().map(|cache| &cache.path).chain(self.tmpfs.keys())
+        self.host_mount_points().chain(self.tmpfs.keys())
+    }
+
+    /// The mount points of the directories that outlive the container. No source file is written into them.
+    pub fn host_mount_points(&self) -> impl Iterator<Item = &String> {
+        self.caches.iter().map(|cache| &cache.path).chain(self.datasets.iter().map(|dataset| &dataset.path))
+    }
+
+    /// Whether a data set may have any version. Nothing then shows that the operator has replaced its directory, while
+    /// an older container still has the former one mounted.
+    pub fn has_unpinned_dataset(&self) -> bool {
+        self.datasets.iter().any(|dataset| dataset.version.is_none())
     }
 
     /// Whether all settings have their default values.

@@ -76,9 +76,28 @@ runtimes() {
     echo ", $(runtime runsc-overlay '"--host-uds=open", "--overlay2=root:memory"')"
 }
 
-docker_start() {
+# podman_start N: Podman's service for Docker's API, with its own storage, networks and settings.
+podman_start() {
     local n=$1
-    local -a enter=() flags
+    mkdir -p "$data/docker-$n"
+    cat >"$data/podman-$n.conf" <<END
+[engine]
+cgroup_manager = "cgroupfs"
+events_logger = "file"
+lock_type = "file"
+END
+    # Podman's usual runtime, crun, refuses a machine that has both versions of cgroups.
+    [ ! -d /sys/fs/cgroup/unified ] || echo 'runtime = "runc"' >>"$data/podman-$n.conf"
+    printf '[[registry]]\nlocation = "127.0.0.1"\ninsecure = true\n' >"$data/registries.conf"
+    spawn "docker-$n" "${enter[@]}" env CONTAINERS_CONF_OVERRIDE="$data/podman-$n.conf" \
+        CONTAINERS_REGISTRIES_CONF="$data/registries.conf" podman --root "$data/docker-$n" --runroot "$run/d$n" \
+        --tmpdir "$run/p$n" --network-config-dir "$data/docker-$n/networks" system service --time 0 "unix://$run/d$n.sock"
+}
+
+# dockerd_start N
+dockerd_start() {
+    local n=$1
+    local -a flags
     local settings
     # Engines before 24 derive their id from a key in /etc/docker. With the same key, workers would take both engines
     # for one host.
@@ -90,17 +109,23 @@ docker_start() {
         settings='"features": {"cdi": true}'
     fi
     echo "{$settings, \"runtimes\": {$(runtimes)}}" >"$data/docker-$n.json"
+    mapfile -t flags < <(docker_flags "$n")
+    alive "containerd-$n" || containerd_start "$n" || return 1
+    # A killed engine leaves its pid file, and dockerd refuses to start if that pid is used again.
+    rm -f "$run/dockerd-$n.pid"
+    spawn "docker-$n" "${enter[@]}" dockerd "${flags[@]}"
+}
+
+docker_start() {
+    local n=$1
+    local -a enter=()
     if [ "${HOST_NETWORK:-}" ]; then
         host_bridge
     else
         netns_make "$n"
         enter=(nsenter "--net=/run/netns/longshore-$id-$n")
     fi
-    mapfile -t flags < <(docker_flags "$n")
-    alive "containerd-$n" || containerd_start "$n" || return 1
-    # A killed engine leaves its pid file, and dockerd refuses to start if that pid is used again.
-    rm -f "$run/dockerd-$n.pid"
-    spawn "docker-$n" "${enter[@]}" dockerd "${flags[@]}"
+    if [ "${DOCKER_STORE:-}" = podman ]; then podman_start "$n"; else dockerd_start "$n"; fi || return 1
     await_service "docker-$n" docker_answers "unix://$run/d$n.sock"
 }
 

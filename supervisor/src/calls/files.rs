@@ -51,6 +51,7 @@ pub enum FileAction {
     Measure,
     /// Scans, reads or changes the copy of a bind mount. Supervisors before 0.5.0 refuse this as
     /// [invalid](super::Cause::Invalid).
+    #[cfg(target_os = "linux")]
     Mirror(crate::mirror::Request),
     /// Makes or replaces a regular file, and makes the directories above it.
     Write {

@@ -57,6 +57,8 @@ pub(super) struct Measuring {
     caches: Vec<(u64, u64)>,
     /// While a cache is being read, how many directories are open above it.
     above_cache: Option<usize>,
+    /// Whether read-only mounts, such as shared data sets, are skipped. A read-only root has writable mounts below it.
+    skips_read_only: bool,
     /// Whether a directory was left out: each level of a tree needs a descriptor, and this process can run out of them.
     pub(super) is_partial: bool,
 }
@@ -65,11 +67,12 @@ impl Measuring {
     pub(super) fn since(moment: SystemTime, caches: &[String]) -> Self {
         let since = moment.duration_since(UNIX_EPOCH).unwrap_or_default();
         let written = Written { bytes: deleted_but_open(), files: 0 };
-        let root = enter(rustix::fs::CWD, &c"/".into());
+        let root = enter(rustix::fs::CWD, &c"/".into(), false);
+        let skips_read_only = !is_read_only(&rustix::fs::statfs("/"));
         let is_partial = root.is_err();
         let caches = caches.iter().filter_map(|path| fs::metadata(path).ok()).map(|it| (it.dev(), it.ino())).collect();
         let open = root.into_iter().flatten().collect();
-        Self { since, open, written, own: written, caches, above_cache: None, is_partial }
+        Self { since, open, written, own: written, caches, above_cache: None, skips_read_only, is_partial }
     }
 
     /// Counts the next batch of files. Returns true once all files have been counted.
@@ -99,7 +102,7 @@ impl Measuring {
             if self.caches.contains(&(whole(stat.st_dev), whole(stat.st_ino))) {
                 self.above_cache.get_or_insert(depth);
             }
-            match is_dir.then(|| enter(parent, &name)) {
+            match is_dir.then(|| enter(parent, &name, self.skips_read_only)) {
                 Some(Ok(below)) => self.open.extend(below),
                 Some(Err(Errno::MFILE | Errno::NFILE | Errno::NOMEM)) => self.is_partial = true,
                 Some(Err(_)) | None => {}
@@ -125,11 +128,16 @@ fn is_on_disk(about: rustix::io::Result<rustix::fs::StatFs>) -> bool {
     about.is_ok_and(|about| !NO_DISK.contains(&whole(about.f_type)))
 }
 
-/// Opens a directory. Returns `None` if it is not on a disk.
-fn enter(parent: impl std::os::fd::AsFd, name: &CString) -> Result<Option<Dir>, Errno> {
+fn is_read_only(about: &rustix::io::Result<rustix::fs::StatFs>) -> bool {
+    about.as_ref().is_ok_and(|about| whole(about.f_flags) & rustix::fs::StatVfsMountFlags::RDONLY.bits() != 0)
+}
+
+/// Opens a directory. Returns `None` if it is not on a disk, or is read-only and should be skipped for that.
+fn enter(parent: impl std::os::fd::AsFd, name: &CString, skips_read_only: bool) -> Result<Option<Dir>, Errno> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let dir = openat(parent, name, flags, Mode::empty())?;
-    is_on_disk(rustix::fs::fstatfs(&dir)).then(|| Dir::new(dir)).transpose()
+    let about = rustix::fs::fstatfs(&dir);
+    (!(skips_read_only && is_read_only(&about)) && is_on_disk(about)).then(|| Dir::new(dir)).transpose()
 }
 
 /// Returns the disk space used by files that are deleted but still open, such as those from `tmpfile(3)`.

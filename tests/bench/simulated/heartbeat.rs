@@ -70,6 +70,7 @@ pub(super) fn hello(worker: &Worker) -> Hello {
         capabilities: capabilities(worker),
         capacity: CAPACITY,
         orphan_secs: Some(600),
+        datasets: [].into(),
         pull: Some(PullPolicy::Missing),
         records: Vec::new(),
     }
@@ -103,6 +104,7 @@ fn heartbeat(worker: &Worker) -> Heartbeat {
         capacity: CAPACITY,
         pull: Some(PullPolicy::Missing),
         needs_room: Vec::new(),
+        datasets: [].into(),
         needs_secrets: Vec::new(),
         images: Vec::new(),
         inventory: None,

@@ -289,6 +289,7 @@ fn type_of(control: &Control) -> &'static str {
         Control::List => "list",
         Control::Resend { .. } => "resend",
         Control::Resolve { .. } => "resolve",
+        Control::Scan { .. } => "scan",
         Control::Settled { .. } => "settled",
         Control::Sync => "sync",
         _ => "other",

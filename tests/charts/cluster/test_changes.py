@@ -104,3 +104,19 @@ def test_both_volumes_stay_when_the_database_comes_and_goes(release):
     assert own.items() < both.items()
     change_to(MINIMAL, OWN_CLAIM)
     assert release.claims() == both
+
+
+def test_an_install_fails_at_once_if_every_node_is_tainted(cluster, release):
+    role = {"kind": "ClusterRole", "name": "cluster-admin"}
+    subjects = [{"kind": "User", "name": "tenant"}]
+    bindings = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings"
+    cluster.create(bindings, "nodes", roleRef=role, subjects=subjects)
+    cluster.create("/api/v1/nodes", "only", spec={"taints": [{"key": "longshore/pool", "effect": "NoSchedule"}]})
+    try:
+        with pytest.raises(Refused, match="every node has a taint"):
+            release.helm("install", MINIMAL, {"checkNodes": True})
+        release.run("kubectl", "taint", "node", "only", "longshore/pool-")
+        release.helm("install", MINIMAL, {"checkNodes": True})
+    finally:
+        cluster.request("DELETE", "/api/v1/nodes/only")
+        cluster.request("DELETE", f"{bindings}/nodes")

@@ -8,6 +8,7 @@ pools:
     hostMemory: 60GiB
     hostCpus: 7.5
     gpus: [0, 1]
+    datasets: {imagenet: /mnt/shared/imagenet, llama: /mnt/models/llama}
     nodeSelector: {example.com/pool: default}
     resources: {limits: {memory: 1Gi}}
   - name: docker

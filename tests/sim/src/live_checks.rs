@@ -122,7 +122,11 @@ impl LiveChecks {
                 return not_held
                     .then(|| format!("{:?} was declared lost, but its worker had it (P7, P10)", finished.claim));
             }
-            Event::Started(_) | Event::Transfer(_) | Event::Resolved { .. } => {}
+            Event::Started(_)
+            | Event::Transfer(_)
+            | Event::Resolved { .. }
+            | Event::Scanned { .. }
+            | Event::DatasetChanged { .. } => {}
         }
         None
     }

@@ -110,7 +110,7 @@ async fn measuring_the_disk_does_not_repeat_the_slow_info_call() {
 }
 
 #[tokio::test]
-async fn podman_is_refused_in_plain_words() {
+async fn an_old_podman_is_refused_in_plain_words() {
     let dir = tempfile::tempdir().unwrap();
     server(&dir.path().join("sock"), PODMAN_SAYS.to_owned());
     let error = engine(dir.path()).await.err().unwrap();

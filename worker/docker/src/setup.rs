@@ -14,7 +14,6 @@ use longshore_protocol::job::{Network, Resources};
 use longshore_protocol::{Attempt, ExecutionId, Fence, WorkerId};
 use uuid::Uuid;
 
-use super::api::QUESTION;
 use super::containers::{self, names_of};
 use super::findings::{Findings, Subject};
 use super::images::{EMPTY_IMAGE, ensure_empty_image};
@@ -198,7 +197,7 @@ async fn try_supervisor(parts: &Parts) -> Result<(), String> {
 }
 
 async fn has_selinux(parts: &Parts) -> bool {
-    let info = parts.api.limited("info", QUESTION, parts.api.client().info()).await;
+    let info = parts.api.info().await;
     info.is_ok_and(|info| info.security_options.iter().flatten().any(|option| option.contains("name=selinux")))
 }
 

@@ -38,7 +38,7 @@ pub trait Host {
     /// worker recognizes its Engine after an upgrade, which may change the Engine's id but not its contents.
     fn holds(&self, worker: &WorkerId) -> impl Future<Output = Result<bool, EngineError>> + Send;
 
-    /// How full the disk with the Engine's images is; `None` if this process cannot see it.
+    /// How full the disk with the Engine's images and volumes is, or the fuller one if there are two; `None` if this process cannot see it.
     fn disk_usage(&self) -> impl Future<Output = Result<Option<DiskUsage>, EngineError>> + Send;
 }
 
@@ -108,7 +108,7 @@ pub enum ExecMode {
 pub struct EngineInfo {
     /// The id that the Engine reports.
     pub id: EngineId,
-    /// The Engine's version, for display, such as `20.10.24`.
+    /// The Engine's version, for display, such as `20.10.24` or `Podman 5.4.2`.
     pub version: String,
     /// The negotiated API version, such as `1.41`.
     pub api_version: String,

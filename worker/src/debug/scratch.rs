@@ -75,7 +75,12 @@ impl<'a, E: Engine> Scratch<'a, E> {
     }
 
     async fn reuse_or_create(&mut self, step: &PastStep, command: &CommandSpec) -> Result<ContainerName, EngineError> {
-        let shape = Shape { caches: Vec::new(), ..step.spec.features.shape.clone() };
+        let mut shape = Shape { caches: Vec::new(), ..step.spec.features.shape.clone() };
+        for mount in &mut shape.datasets {
+            mount.version = None; // a session sees the host's current files
+            self.context.datasets.attach(mount);
+        }
+        shape.datasets.retain(|mount| mount.source.is_some());
         if let Some(ContainerSpec { name, network, shape: had, .. }) = self.container.clone() {
             let engine = &self.context.engine;
             let is_clean = self.context.supervised().await && engine.clean(&name).await? == Cleaned::Ready;

@@ -1,19 +1,18 @@
 //! Filters a streaming tar to drop the entries that would be unpacked into a cache, where they would remain for later
-//! runs.
+//! runs, or into a shared data set, which is read-only.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
-use longshore_protocol::features::CacheDir;
 use tokio::io::{AsyncBufRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use super::entries::{Entry, next_entry};
 use super::filter::END_MARK;
 
-/// The paths of the cache directories below `target`, relative to `target`.
-pub(crate) fn caches_below(target: &str, caches: &[CacheDir]) -> Vec<PathBuf> {
-    let below = caches.iter().filter_map(|cache| Path::new(&cache.path).strip_prefix(target).ok());
-    below.filter(|path| !path.as_os_str().is_empty()).map(Path::to_owned).collect()
+/// The mount points below `target`, relative to `target`.
+pub(crate) fn mounts_below(target: &str, mounts: impl Iterator<Item = impl AsRef<Path>>) -> Vec<PathBuf> {
+    let below = mounts.filter_map(|path| path.as_ref().strip_prefix(target).map(Path::to_owned).ok());
+    below.filter(|path| !path.as_os_str().is_empty()).collect()
 }
 
 /// Copies a tar, except for the entries at or below the `hidden` paths. Returns the first file that was left out.
@@ -56,14 +55,10 @@ mod tests {
             header.set_size(name.len() as u64);
             tar.append_data(&mut header, name, name.as_bytes()).unwrap();
         }
-        let caches = ["/app", "/app/build/", "/other"].map(|path| CacheDir {
-            path: path.into(),
-            key: path.into(),
-            exclusive: false,
-        });
+        let hidden = mounts_below("/app/", ["/app", "/app/build/", "/other"].iter());
         let tar = tar.into_inner().unwrap();
         let mut rest = Vec::new();
-        assert_eq!(hide(&tar[..], &mut rest, &caches_below("/app/", &caches)).await.unwrap(), Some("build/a".into()));
+        assert_eq!(hide(&tar[..], &mut rest, &hidden).await.unwrap(), Some("build/a".into()));
         let mut rest = Archive::new(&rest[..]);
         let contents = rest.entries().unwrap().map(|entry| io::read_to_string(entry.unwrap()).unwrap());
         assert_eq!(contents.collect::<Vec<_>>(), ["builder", "last"]);

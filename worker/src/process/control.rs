@@ -197,6 +197,11 @@ impl<E: Engine> Controller<'_, E> {
             Control::Resolve { run, reference, pull, images } => {
                 self.orders.start(Order::Resolve { run, reference, pull, images });
             }
+            Control::Scan { run, dataset } => {
+                if let Some(dataset) = self.context.datasets.get(&dataset) {
+                    dataset.asked.send_if_modified(|runs| runs.insert(run));
+                }
+            }
             Control::Evict { snapshots } => {
                 // A leader before 0.5.0 has taken over, and it cannot read output that shares a body.
                 if snapshots.iter().any(|snapshot| snapshot.as_str() == OLD_LEADER_PROBE) {

@@ -5,7 +5,8 @@
 
 pub mod adopt;
 pub mod control;
-pub mod disk_watch;
+pub mod dataset_scans;
+mod disk_watch;
 pub mod host_cache_watch;
 pub mod http;
 pub mod probe;

@@ -20,7 +20,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::token_watch;
-use super::{adopt, control, disk_watch, host_cache_watch, http, probe, snapshot_watch, sweep};
+use super::{adopt, control, dataset_scans, disk_watch, host_cache_watch, http, probe, snapshot_watch, sweep};
 use crate::config::{Config, SnapshotMode};
 use crate::disk::records::Records;
 use crate::disk::{Disk, Identity};
@@ -250,6 +250,9 @@ async fn start<E: Engine>(
     // Start handling control messages before `hello` is confirmed, because the response to `hello` may reject this
     // worker process.
     tasks.spawn(control::run(Arc::clone(context), epoch, Orders::new(context, tasks), evictions));
+    for name in context.datasets.names() {
+        tasks.spawn(dataset_scans::run(Arc::clone(context), name));
+    }
     tasks.spawn(probe::run(Arc::clone(context)));
     tasks.spawn(link::run(Arc::clone(context)));
     if context.blobs.store.pass.is_some() {
@@ -307,6 +310,7 @@ fn hello<E: Engine>(context: &Context<E>) -> Hello {
         capabilities: context.capabilities(),
         capacity: context.admission.capacity,
         pull: context.config.pull,
+        datasets: context.datasets.names(),
         orphan_secs: Some(context.config.orphan.as_secs()),
         records: context.attempts.records(),
     }

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use longshore_protocol::job::StepSpec;
 use longshore_protocol::pass::{PassAnswer, PassRequest};
-use longshore_protocol::policy::PoolRules;
+use longshore_protocol::policy::{Breach, DatasetGrants, PoolRules, StartImage, dataset_breaches};
 use longshore_protocol::secret::{PrivateKey, SecretValue};
 use longshore_protocol::{PoolName, WorkerId};
 use parking_lot::Mutex;
@@ -25,6 +26,8 @@ pub(crate) struct Pass {
 struct Answer {
     pass: Option<SecretValue>,
     rules: Option<PoolRules>,
+    /// `None` if the coordinator has not told this worker the policy.
+    datasets: Option<DatasetGrants>,
 }
 
 impl Pass {
@@ -55,8 +58,8 @@ impl Pass {
             return Ok(Answer::default());
         }
         let answer = serde_json::from_slice(&collect(http::download(answer)?).await?);
-        let PassAnswer { pass, rules } = answer.map_err(|error| RemoteError::Refused(error.to_string()))?;
-        Ok(Answer { pass: pass.and_then(|sealed| key.open(&sealed)), rules })
+        let PassAnswer { pass, rules, datasets } = answer.map_err(|error| RemoteError::Refused(error.to_string()))?;
+        Ok(Answer { pass: pass.and_then(|sealed| key.open(&sealed)), rules, datasets: Some(datasets) })
     }
 
     pub(crate) fn was_answered(&self) -> bool {
@@ -67,9 +70,12 @@ impl Pass {
         self.answer.lock().as_ref()?.pass.clone()
     }
 
-    /// The pool's rules, or `None` if it has none or they are not known yet. In either case, the coordinator has
-    /// already checked each run against the rules.
-    pub(crate) fn rules(&self) -> Option<PoolRules> {
-        self.answer.lock().as_ref()?.rules.clone()
+    /// What a step asks for that the policy forbids. Nothing is forbidden while the policy is not known, because the
+    /// coordinator has already checked each run against it.
+    pub(crate) fn breaches(&self, tenant: &str, step: &StepSpec, image: StartImage<'_>) -> Vec<Breach> {
+        let answer = self.answer.lock();
+        let Some(Answer { rules, datasets, .. }) = answer.as_ref() else { return Vec::new() };
+        let in_pool = rules.iter().flat_map(|rules| rules.breaches(tenant, step, image));
+        in_pool.chain(datasets.iter().flat_map(|grants| dataset_breaches(grants, tenant, step))).collect()
     }
 }

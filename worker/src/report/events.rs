@@ -91,6 +91,11 @@ fn shard_of(event: &Event) -> Shard {
         Event::Accepted(claim) => claim.shard(),
         Event::Started(started) => started.claim.shard(),
         Event::Finished(finished) => finished.claim.shard(),
-        Event::Hello(_) | Event::Records { .. } | Event::Transfer(_) | Event::Resolved { .. } => Shard(0),
+        Event::Hello(_)
+        | Event::Records { .. }
+        | Event::Transfer(_)
+        | Event::Resolved { .. }
+        | Event::Scanned { .. }
+        | Event::DatasetChanged { .. } => Shard(0),
     }
 }

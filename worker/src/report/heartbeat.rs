@@ -97,6 +97,7 @@ fn messages<E: Engine>(context: &Context<E>, left: bool) -> Vec<Outgoing> {
         capacity: context.admission.capacity,
         needs_room: context.admission.waiting(),
         pull: context.config.pull,
+        datasets: context.datasets.names(),
         images: Vec::new(),
         inventory: None,
         needs_secrets: context.attempts.waiting_for_secrets(),

@@ -35,6 +35,7 @@ use super::staging::Staging;
 use crate::blobs::Blobs;
 use crate::config::{Config, DEBUG_SESSIONS_MAX};
 use crate::costs::Costs;
+use crate::datasets::Datasets;
 use crate::disk::Disk;
 use crate::disk::log::RecordLog;
 use crate::disk::space::SpoolSpace;
@@ -85,6 +86,7 @@ pub(crate) struct Context<E> {
     pub(crate) staging: Staging,
     pub(crate) host_disk: Arc<HostDisk>,
     pub(crate) host_caches: HostCacheUses,
+    pub(crate) datasets: Datasets,
     /// The images that were built again for `--no-cache`.
     pub(crate) rebuilt: OncePerRun,
     /// The images whose pull policy has already been applied in each run, so that it is not applied again for every
@@ -165,6 +167,7 @@ impl<E: Engine> Context<E> {
             staging: Staging::default(),
             host_disk: Arc::default(),
             host_caches: HostCacheUses::default(),
+            datasets: Datasets::new(&config),
             rebuilt: OncePerRun::default(),
             refreshed: OncePerRun::default(),
             attempt_tasks: Tasks::new(),

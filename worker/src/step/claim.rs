@@ -206,6 +206,7 @@ async fn claim<E: Engine>(context: &Context<E>, delivery: &Delivery) -> Claimed 
         }
     };
     context.config.adapt(&mut job.spec);
+    job.spec.features.shape.datasets.iter_mut().for_each(|mount| context.datasets.attach(mount));
     // P33: if the job needs the worker's pass (its proof of identity) and no request for the pass has been answered
     // yet, ask again. The coordinator may have become reachable since the last try.
     let needs_pass =

@@ -261,7 +261,12 @@ impl Fleet {
         loop {
             match self.event().await {
                 Event::Finished(finished) => return finished,
-                Event::Accepted(_) | Event::Started(_) | Event::Transfer(_) | Event::Resolved { .. } => {}
+                Event::Accepted(_)
+                | Event::Started(_)
+                | Event::Transfer(_)
+                | Event::Resolved { .. }
+                | Event::Scanned { .. }
+                | Event::DatasetChanged { .. } => {}
                 other => panic!("finished was expected, not {other:?}"),
             }
         }

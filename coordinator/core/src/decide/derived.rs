@@ -95,6 +95,10 @@ impl Core {
                 }
                 Shown::Nothing
             }
+            Entry::DatasetPinned { run, .. } => {
+                self.dataset_users.entry(*run).or_default();
+                Shown::Nothing
+            }
             Entry::Followed { run, execution, attempt, log, .. } => {
                 self.followed(self.key(*run, execution, *attempt), log)
             }
@@ -117,7 +121,7 @@ impl Core {
                 self.rows_changed(*run, execution, Some(&opened.steps[0].execution))
             }
             Entry::RowClosed { run, execution, row, .. } => self.rows_changed(*run, execution, Some(row)),
-            Entry::SnapshotDropped { .. } | Entry::Released { .. } => Shown::Nothing,
+            Entry::SnapshotDropped { .. } | Entry::Released { .. } | Entry::WorkerLeft { .. } => Shown::Nothing,
         }
     }
 
@@ -138,6 +142,9 @@ impl Core {
     fn retry_asked(&mut self, run: RunId, steps: &[ExecutionId]) -> Shown {
         let state = &self.state.runs[&run];
         let steps = steps.iter().map(|step| state.index(step)).collect();
+        if !state.datasets.is_empty() {
+            self.dataset_users.entry(run).or_default();
+        }
         for step in state.users_steps().collect::<Vec<_>>() {
             self.use_files(run, step);
         }
@@ -407,6 +414,7 @@ impl Core {
         self.shares.forget(run);
         self.row_ended_at.remove(&run);
         self.fleet.transfers.forget(run);
+        self.dataset_users.remove(&run);
         forget_questions(&mut self.resolving, run);
         forget_questions(&mut self.to_resolve_again, run);
         if let Some(at) = self.state.runs[&run].deadline() {

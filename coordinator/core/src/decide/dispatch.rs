@@ -185,6 +185,9 @@ pub(crate) fn spec_of(run: &Run, index: usize) -> Result<StepSpec, String> {
         spec.features.inputs = evaluated.inputs.to_vec();
     }
     give_row(run, index, &mut spec);
+    for mount in &mut spec.features.shape.datasets {
+        mount.version = run.dataset_version(index, &mount.name).cloned();
+    }
     // P37: a control replaces the step's container, which must therefore not be one that other steps have used.
     spec.features.fresh |= run.has_control(index);
     if let Some(files) = spec.features.split.as_ref().and_then(|split| split.durations.clone()) {

@@ -78,6 +78,8 @@ impl Core {
                 self.fleet.image_hosts.note_layers(reference, layers, sender.worker, self.fleet.tick);
                 self.on_resolved(sender.worker, *run, reference, found.as_ref(), now, out);
             }
+            Event::Scanned { dataset, runs, result } => self.on_scanned(sender.worker, dataset, runs, result, now, out),
+            Event::DatasetChanged { dataset } => self.on_dataset_changed(sender.worker, dataset, out),
             Event::Records { records } | Event::Hello(Hello { records, .. }) => {
                 self.on_all_records(sender, records, now, out);
             }
@@ -110,7 +112,7 @@ impl Core {
         // P28: withdraw the queued jobs that the worker can no longer run because it has restarted with an older
         // version. If the worker still accepts such a job, its message is rejected as stale.
         for key in self.fleet.queues.of_worker(worker) {
-            if !self.can_run(worker, self.needs(&self.state.runs[&key.run], key.step).at_least()) {
+            if !self.can_run(worker, &self.needs(&self.state.runs[&key.run], key.step).at_least()) {
                 self.job_gone(key, "its worker was replaced by one that cannot run it", now, out);
             }
         }
@@ -134,6 +136,7 @@ impl Core {
             capacity: heartbeat.capacity,
             orphan_secs: None,
             pull: heartbeat.pull,
+            datasets: heartbeat.datasets.clone(),
             records: Vec::new(),
         })
     }

@@ -26,6 +26,7 @@ impl Core {
         // P26: among other things, wait for an earlier attempt of this step that is still running. A cancelled step's
         // attempt keeps running if other steps are waiting to reuse its result.
         if self.waits_for_images(id, index, out)
+            || self.waits_for_datasets(id, index, now, out)
             || self.tries_cache(id, index, now, out)
             || self.state.step(id, index).runs_detached()
         {
@@ -145,7 +146,7 @@ impl Core {
             Lane::Able(..) | Lane::Engine(..) | Lane::Worker(..) => !self.has_free_slot(lane),
         };
         let competes = if is_ahead {
-            self.slots.able(pool, *needs).any(|(_, slots)| slots.slots > 0)
+            self.slots.able(pool, needs.clone()).any(|(_, slots)| slots.slots > 0)
         } else {
             // The pool's general lane need not leave a free slot, because the lanes with special needs were checked
             // before it and have had their chance.
@@ -160,7 +161,7 @@ impl Core {
         let Some(sized) = self.sized(first.run, first.step) else { return true };
         if is_ahead {
             self.reservations.worker_of(able).is_none_or(|worker| self.fits(worker, Some(&sized)))
-                && self.slots.able(pool, *needs).any(|(_, slots)| slots.slots > 0 && slots.meets(sized.needs))
+                && self.slots.able(pool, needs.clone()).any(|(_, slots)| slots.slots > 0 && slots.meets(&sized.needs))
         } else {
             self.lane_has_room(able, Some(&sized))
         }
@@ -191,7 +192,7 @@ impl Core {
     fn lane_has_room(&self, lane: &Lane, sized: Option<&SizedStep>) -> bool {
         match lane {
             Lane::Pool(pool) => self.pool_has_room(pool),
-            Lane::Able(pool, needs, _) => self.open_anywhere(pool, *needs, sized).next().is_some(),
+            Lane::Able(pool, needs, _) => self.open_anywhere(pool, needs.clone(), sized).next().is_some(),
             // P23: do not queue steps on a busy host if idle hosts could run them. Once a job is queued, it cannot move
             // to another host.
             Lane::Engine(pool, _, _)
@@ -293,6 +294,7 @@ impl Core {
             capacity,
             used,
             capabilities: worker.hello.all_capabilities(),
+            datasets: self.fleet.datasets_of(id, &worker.hello.datasets),
             pull: worker.hello.pull,
             has_listed: self.fleet.workers.get(id).is_some_and(|status| status.listed_at_ms > 0),
             queued: self.fleet.queues.len(&JobQueue::Worker(id.clone())),
@@ -310,11 +312,20 @@ impl Core {
             }
         }
         let is_resized = before.as_ref().is_some_and(|before| before.capacity != capacity);
+        let has_other_data = |before: &&WorkerSlots| {
+            !before.datasets.0.is_empty()
+                && now.as_ref().is_none_or(|now| now.datasets != before.datasets || now.pool != before.pool)
+        };
+        let had_other_data = before.as_ref().filter(has_other_data);
+        if let Some(WorkerSlots { pool, .. }) = had_other_data {
+            self.place_again_without_datasets(pool);
+        }
+        let differs = is_resized || had_other_data.is_some();
         if let Some((pool, engine)) = before.as_ref().map(place)
-            && (closes || is_resized || now.as_ref().map(place) != Some((pool.clone(), engine.clone())))
+            && (closes || differs || now.as_ref().map(place) != Some((pool.clone(), engine.clone())))
         {
-            // The worker has left, changed its pool or Docker Engine, changed its capacity or stopped taking steps, so
-            // the steps that wait for it are placed again.
+            // The worker has left, changed its pool or Docker Engine, changed its capacity or data sets, or stopped
+            // taking steps, so the steps that wait for it are placed again.
             self.drop_reservations(id);
             self.place_again(&Lane::Worker(pool.clone(), id.clone(), Size::NONE));
             self.place_again(&Lane::Engine(pool, engine, Size::NONE));

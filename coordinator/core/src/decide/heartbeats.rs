@@ -43,6 +43,9 @@ impl Core {
         if !worker.alive {
             self.append(Entry::WorkerReturned { worker: sender.worker.clone() }, now, out);
         }
+        if heartbeat.left && !self.state.workers[sender.worker].left {
+            self.append(Entry::WorkerLeft { worker: sender.worker.clone() }, now, out);
+        }
         self.note_status(sender.worker, heartbeat, now, out);
 
         // P7: heartbeats can overtake events. Until all events sent before this heartbeat are processed, nothing can be
@@ -82,7 +85,6 @@ impl Core {
         status.disk_full = heartbeat.disk_full;
         status.draining = heartbeat.draining;
         status.token_refused = heartbeat.token_refused;
-        status.left |= heartbeat.left;
         status.spares = heartbeat.spares;
         status.parked = u32::try_from(heartbeat.parked.len()).unwrap_or(u32::MAX);
         let running = heartbeat.attempts.iter().filter(|record| !matches!(record.phase, Phase::Finished(_))).count();
@@ -136,6 +138,7 @@ impl Core {
         self.end_orphans(now, out);
         self.check_due_logs(now, out);
         self.repeat_questions(out);
+        self.repeat_scans(out);
         self.spread_images(out);
         self.probe_registries(out);
         self.repeat_transfers(out);
@@ -144,7 +147,7 @@ impl Core {
     /// Ends a worker's lease. P8, P11: the worker's attempts are lost, except for its sandboxes (P34), and the jobs in
     /// its queue are dispatched again (P6).
     fn end_lease(&mut self, worker: &WorkerId, now: Millis, out: &mut Decision) {
-        let left = self.fleet.status(worker).left;
+        let left = self.state.workers[worker].left;
         self.append(Entry::LeaseEnded { worker: worker.clone(), left }, now, out);
         // The worker's images are forgotten, so the leader needs its whole lists if it returns.
         self.fleet.status(worker).inventory_version = None;

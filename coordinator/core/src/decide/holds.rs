@@ -3,14 +3,13 @@
 
 use std::sync::Arc;
 
-use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::{PoolName, RunId};
 
 use super::backlog::{BucketKey, Wait};
 use super::rate_limits::registry_of;
 use super::{Core, group_member};
 use crate::journal::Millis;
-use crate::schedule::Lane;
+use crate::schedule::{Abilities, Lane};
 use crate::state::{Run, Stage};
 
 /// What holds back a step whose dependencies have ended.
@@ -20,9 +19,9 @@ use crate::state::{Run, Stage};
 /// queue view adds those facts.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Hold {
-    /// The step is in a lane that leads to any worker with these capabilities.
+    /// The step is in a lane that leads to any worker with these abilities.
     AnyHost {
-        needs: Capabilities,
+        needs: Abilities,
         is_sized: bool,
     },
     /// The step is in the lane of one worker or one Docker Engine.
@@ -40,7 +39,7 @@ pub(crate) enum Hold {
     },
     Transfer,
     Rebuild,
-    /// The step waits for a cache lookup, a comparison of sources, or the end of an equal step.
+    /// The step waits for a cache lookup, the version of a data set, a comparison of sources, or an equal step.
     Cache,
     Group,
     OlderRun,
@@ -81,9 +80,9 @@ impl Core {
     /// The hold of a step that has no attempt under way. `None` for a step that only waits for its open rows to end.
     fn hold_of(&self, run: &Run, index: usize, is_in_backoff: bool) -> Option<Hold> {
         if let Some(lane) = self.ready.lane_of(run.id, index) {
-            return Some(match **lane {
-                Lane::Pool(_) => Hold::AnyHost { needs: Capabilities::NONE, is_sized: false },
-                Lane::Able(_, needs, _) => Hold::AnyHost { needs, is_sized: lane.is_sized() },
+            return Some(match &**lane {
+                Lane::Pool(_) => Hold::AnyHost { needs: Abilities::default(), is_sized: false },
+                Lane::Able(_, needs, _) => Hold::AnyHost { needs: needs.clone(), is_sized: lane.is_sized() },
                 Lane::Worker(..) | Lane::Engine(..) => Hold::OneHost,
             });
         }
@@ -113,6 +112,7 @@ impl Core {
             let is_child = run.parent(index).is_some();
             let lacks_files = (is_child || run.kept_files(index).is_some())
                 && self.lacking(run, index).is_none()
+                && self.awaited_datasets(run, index).is_none()
                 && self.too_few_gpus(run, index).is_none();
             Hold::Stranded { lacks_files, is_child }
         } else if self.waits_for_group(run, index) {

@@ -114,7 +114,8 @@ impl Core {
     fn is_everywhere(&self, image: ImageKey, sample: &BTreeSet<&WorkerId>, run: &Run, index: usize) -> bool {
         let pool = &run.planned(index).spec.pool;
         if sample.len() < SAMPLE {
-            let mut open = self.slots.able(pool, run.pipeline.needs).filter(|(_, it)| it.slots > 0);
+            let mut open =
+                self.slots.able(pool, run.abilities(index, run.pipeline.needs)).filter(|(_, it)| it.slots > 0);
             return open.nth(sample.len()).is_none();
         }
         let hosts = &self.fleet.image_hosts;

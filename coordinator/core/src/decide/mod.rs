@@ -20,6 +20,7 @@
 //! from different source files is a cache hit (P36). `pull_policy` says which copy of an image a run accepts, and
 //! `rate_limits` waits for a registry that answers 429. `locality` sends sandboxes and rows to the hosts that have
 //! their images, which `inventory` learns from heartbeats. `sample` limits how many hosts a placement compares.
+//! `datasets` pins the versions of shared data sets, and finds the hosts that have them (P39).
 
 mod approval;
 mod backlog;
@@ -27,6 +28,7 @@ mod cache;
 mod cancel;
 mod cleanup;
 mod control;
+mod datasets;
 mod deadlines;
 mod derived;
 mod dispatch;
@@ -99,8 +101,8 @@ pub struct Core {
     changed: BTreeSet<(RunId, usize)>,
     /// Steps to look at again at a given moment.
     timers: BTreeSet<(Millis, RunId, usize)>,
-    /// Steps that are waiting for a suitable worker to join. There are three causes: no live worker can reach or
-    /// rebuild their parent's files, no worker can resolve their image, or all workers of their pool are too old (P28).
+    /// Steps that are waiting for a suitable worker to join. No live worker can reach or rebuild their parent's files,
+    /// resolve their image or offer their data sets, or all workers of their pool are too old (P28).
     pub(super) stranded: BTreeSet<(RunId, usize)>,
     /// When each run exceeds its timeout.
     deadlines: BTreeSet<(Millis, RunId)>,
@@ -134,6 +136,8 @@ pub struct Core {
     /// worker that has since reported having the image, if any. This map is lost when the leader changes. That is safe:
     /// the next attempt fails on the unresolved image (P24), which adds the name again.
     to_resolve_again: BTreeMap<(RunId, ImageName), Option<WorkerId>>,
+    /// The open runs that have pinned a shared data set or are about to, each with its unanswered questions (P39).
+    dataset_users: BTreeMap<RunId, datasets::Questions>,
     /// The registries that refuse pulls with status 429, by host.
     rate_limits: BTreeMap<String, RateLimit>,
     /// For each pool, the host-specific waiting lines that are leaving a slot free, because a step in the pool-wide

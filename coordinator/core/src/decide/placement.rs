@@ -12,7 +12,7 @@ use longshore_protocol::{EngineId, PoolName, RunId, SnapshotId, WorkerId};
 use super::room::SizedStep;
 use super::{Core, Decision};
 use crate::journal::{ImageName, JobQueue, Millis};
-use crate::schedule::{Lane, Needs, Search};
+use crate::schedule::{Abilities, Lane, Needs, Search};
 use crate::state::{Run, StartSnapshot, StepFiles};
 
 /// Where a step's next attempt can go.
@@ -32,7 +32,7 @@ pub(super) enum Placement {
     /// image (P24).
     ImageLost(ImageName),
     /// The step must wait for a suitable worker. Either only offline workers have its files and no live worker could
-    /// rebuild them, or the pool's workers lack the capabilities (P28) or GPUs that it needs.
+    /// rebuild them, or the pool's workers lack the capabilities (P28), data sets (P39) or GPUs that it needs.
     Stranded,
     /// The parent step's files are lost. Holds the reason if the loss has not been recorded in the journal yet.
     FilesLost(Option<String>),
@@ -83,16 +83,16 @@ impl Core {
     pub(crate) fn lacking(&self, run: &Run, index: usize) -> Option<Capabilities> {
         let pool = &run.planned(index).spec.pool;
         let needs = run.pipeline.needs;
-        if needs.is_empty() || self.slots.able(pool, needs).next().is_some() {
+        if needs.is_empty() || self.slots.able(pool, needs.into()).next().is_some() {
             return None;
         }
-        let lacking = self.slots.able(pool, Capabilities::NONE).map(|(_, slots)| needs.without(slots.capabilities));
+        let lacking = self.slots.able(pool, Abilities::default()).map(|(_, slots)| needs.without(slots.capabilities));
         lacking.min_by_key(|lacking| lacking.each().count())
     }
 
     /// P28: whether a worker may get a step with these needs.
-    pub(super) fn can_run(&self, worker: &WorkerId, needs: Needs) -> bool {
-        let needs_nothing = needs.capabilities.is_empty() && needs.host == Size::NONE;
+    pub(super) fn can_run(&self, worker: &WorkerId, needs: &Needs) -> bool {
+        let needs_nothing = needs.abilities == Abilities::default() && needs.host == Size::NONE;
         self.slots.of_worker(worker).map_or(needs_nothing, |slots| slots.meets(needs))
     }
 
@@ -100,9 +100,9 @@ impl Core {
     /// job, so a job that needs special capabilities goes to a suitable worker's own queue.
     pub(super) fn queue_anywhere(&self, run: &Run, index: usize, sized: Option<&SizedStep>) -> Option<JobQueue> {
         let pool = &run.planned(index).spec.pool;
-        let needs = run.pipeline.needs.union(self.needed_for_pins(run, index));
-        if let Lane::Pool(pool) = Lane::anywhere(pool, needs, run.size(index)) {
-            let shared = if needs.is_empty() { JobQueue::Pool } else { JobQueue::Pool2 };
+        let needs = self.abilities_anywhere(run, index);
+        if let Lane::Pool(pool) = Lane::anywhere(pool, needs.clone(), run.size(index)) {
+            let shared = if needs.capabilities.is_empty() { JobQueue::Pool } else { JobQueue::Pool2 };
             return self.pool_has_room(&pool).then(|| shared(pool));
         }
         // Avoid the previous attempt's worker. A broken host fails its attempts at once, so it always has the most free
@@ -117,17 +117,23 @@ impl Core {
     pub(super) fn open_anywhere(
         &self,
         pool: &PoolName,
-        needs: Capabilities,
+        needs: Abilities,
         sized: Option<&SizedStep>,
     ) -> impl Iterator<Item = &WorkerId> {
         let size = sized.map_or(Size::NONE, |step| step.wants.size);
         let free = self.slots.able_and_free(pool, needs, size, self.queued_in(pool));
-        free.filter(move |worker| sized.is_none_or(|step| self.fits(worker, sized) && self.can_run(worker, step.needs)))
+        free.filter(move |worker| {
+            sized.is_none_or(|step| self.fits(worker, sized) && self.can_run(worker, &step.needs))
+        })
     }
 
     fn lane_anywhere(&self, run: &Run, index: usize) -> Lane {
         let pool = &run.planned(index).spec.pool;
-        Lane::anywhere(pool, run.pipeline.needs.union(self.needed_for_pins(run, index)), run.size(index))
+        Lane::anywhere(pool, self.abilities_anywhere(run, index), run.size(index))
+    }
+
+    fn abilities_anywhere(&self, run: &Run, index: usize) -> Abilities {
+        run.abilities(index, run.pipeline.needs.union(self.needed_for_pins(run, index)))
     }
 
     pub(super) fn place(&self, run: &Run, index: usize) -> Placement {
@@ -135,6 +141,9 @@ impl Core {
     }
 
     pub(super) fn place_by(&self, run: &Run, index: usize, search: Search) -> Placement {
+        if let Some(placed) = self.place_without_datasets(run, index) {
+            return placed;
+        }
         let gpus = self.too_few_gpus(run, index);
         if let Some(given) = gpus.filter(|_| !self.config.may_grow) {
             let wanted = run.planned(index).spec.features.shape.gpus;
@@ -169,9 +178,9 @@ impl Core {
         let gpus = run.planned(index).spec.features.shape.gpus;
         workers
             .retain(|worker| self.slots.of_worker(worker).is_some_and(|it| it.slots > 0 && it.capacity.gpus >= gpus));
-        let for_pins = Needs { capabilities: self.needed_for_pins(run, index), host: Size::NONE };
-        workers.retain(|worker| self.can_run(worker, for_pins));
-        self.place_on_workers(for_pins, pool, workers, None, base.clone()).unwrap_or_else(|| uncached(base))
+        let for_pins = Needs { abilities: self.needed_for_pins(run, index).into(), host: Size::NONE };
+        workers.retain(|worker| self.can_run(worker, &for_pins));
+        self.place_on_workers(&for_pins, pool, workers, None, base.clone()).unwrap_or_else(|| uncached(base))
     }
 
     /// Places a step where its parent's files are.
@@ -184,7 +193,7 @@ impl Core {
         let needs = self.needs(run, index);
         let owner = self
             .live_owner(files, pool)
-            .filter(|owner| files.parked.is_some() && self.can_run(owner, needs.at_least()));
+            .filter(|owner| files.parked.is_some() && self.can_run(owner, &needs.at_least()));
         let StepFiles { execution, attempt, image, .. } = *files;
         let base = Base::Parent { execution, attempt, snapshot: files.snapshot.clone(), image };
         let start = run.start_snapshot(index);
@@ -227,24 +236,24 @@ impl Core {
         // If no host with enough memory and CPUs can get the snapshot, accept a smaller host. Running alone on a host
         // that is too small is better than not running at all.
         if needs != needs.at_least()
-            && !workers.iter().any(|worker| self.can_run(worker, needs))
-            && !self.can_transfer(pool, needs, start)
+            && !workers.iter().any(|worker| self.can_run(worker, &needs))
+            && !self.can_transfer(pool, &needs, start)
         {
             needs = needs.at_least();
         }
-        workers.retain(|worker| self.can_run(worker, needs));
+        workers.retain(|worker| self.can_run(worker, &needs));
         if workers.iter().any(|worker| self.takes_steps(worker)) {
             workers.retain(|worker| self.takes_steps(worker));
-        } else if self.can_transfer(pool, needs, start) {
+        } else if self.can_transfer(pool, &needs, start) {
             return Some(Placement::Transfer { snapshot: start.id.clone(), to: None });
         }
-        self.place_on_workers(needs, pool, workers, owner, base)
+        self.place_on_workers(&needs, pool, workers, owner, base)
     }
 
     /// Places a step on one of these workers. `None` if there is none.
     pub(super) fn place_on_workers(
         &self,
-        needs: Needs,
+        needs: &Needs,
         pool: &PoolName,
         workers: Vec<WorkerId>,
         owner: Option<WorkerId>,
@@ -263,7 +272,7 @@ impl Core {
     }
 
     /// Whether every worker of a pool on a Docker Engine may get a step with these needs.
-    pub(super) fn all_can_run(&self, pool: &PoolName, engine: &EngineId, needs: Needs) -> bool {
+    pub(super) fn all_can_run(&self, pool: &PoolName, engine: &EngineId, needs: &Needs) -> bool {
         let mut beside = self.slots.beside(engine).filter_map(|worker| self.slots.of_worker(worker));
         beside.all(|slots| slots.pool != *pool || slots.meets(needs))
     }

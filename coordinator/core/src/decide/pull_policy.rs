@@ -97,7 +97,7 @@ impl Core {
             return Capabilities::NONE;
         }
         let needed = run.pipeline.needs_for_pins;
-        let mut newer = self.slots.able(&spec.pool, needed);
+        let mut newer = self.slots.able(&spec.pool, needed.into());
         let can_take = newer.any(|(_, worker)| worker.slots > 0 && worker.capacity.gpus >= spec.features.shape.gpus);
         if can_take { needed } else { Capabilities::NONE }
     }

@@ -87,6 +87,7 @@ impl Core {
             let has_failed_rows = heads_with_failed_rows(&self.state.runs[&run]).next().is_some();
             let only = if has_failed_rows { for_rows(only) } else { only };
             self.append(Entry::RetryAsked { run, only: only.to_vec(), steps }, now, out);
+            self.scan_for_retry(run, out);
         }
     }
 

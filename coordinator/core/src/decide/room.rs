@@ -26,11 +26,12 @@ impl Run {
 }
 
 impl Core {
-    /// Computes the capabilities and resources that a worker needs to run a step. The result depends on which workers
+    /// Computes the abilities and resources that a worker needs to run a step. The result depends on which workers
     /// the pool currently has.
     pub(crate) fn needs(&self, run: &Run, index: usize) -> Needs {
         let pool = &run.planned(index).spec.pool;
-        self.slots.needs(pool, run.capabilities_for(index).union(self.needed_for_pins(run, index)), run.size(index))
+        let capabilities = run.capabilities_for(index).union(self.needed_for_pins(run, index));
+        self.slots.needs(pool, run.abilities(index, capabilities), run.size(index))
     }
 
     /// If a step needs more GPUs than any eligible worker has, returns the most GPUs that such a worker has. Returns
@@ -38,7 +39,8 @@ impl Core {
     pub(crate) fn too_few_gpus(&self, run: &Run, index: usize) -> Option<u32> {
         let spec = &run.planned(index).spec;
         let wanted = spec.features.shape.gpus;
-        let counts = || self.slots.able(&spec.pool, run.pipeline.needs).map(|(_, slots)| slots.capacity.gpus);
+        let able = || self.slots.able(&spec.pool, run.abilities(index, run.pipeline.needs));
+        let counts = || able().map(|(_, slots)| slots.capacity.gpus);
         if wanted == 0 || counts().any(|count| count >= wanted) { None } else { counts().max() }
     }
 
@@ -102,15 +104,15 @@ impl Core {
     ) -> impl Iterator<Item = (&'a WorkerId, &'a WorkerSlots)> {
         let known = |worker: &'a WorkerId| Some((worker, self.slots.of_worker(worker)?));
         let hosts: Box<dyn Iterator<Item = _>> = match &step.wants.lane {
-            Lane::Pool(pool) | Lane::Able(pool, ..) => {
-                Box::new(self.slots.able(pool, step.needs.capabilities).filter(|(_, slots)| slots.meets(step.needs)))
-            }
+            Lane::Pool(pool) | Lane::Able(pool, ..) => Box::new(
+                self.slots.able(pool, step.needs.abilities.clone()).filter(|(_, slots)| slots.meets(&step.needs)),
+            ),
             Lane::Engine(_, engine, _) => Box::new(self.slots.beside(engine).filter_map(known)),
             Lane::Worker(_, worker, _) => Box::new(known(worker).into_iter()),
         };
         let pool = step.wants.lane.pool();
         let least = step.needs.at_least();
-        hosts.filter(move |(_, slots)| slots.slots > 0 && slots.pool == *pool && slots.meets(least))
+        hosts.filter(move |(_, slots)| slots.slots > 0 && slots.pool == *pool && slots.meets(&least))
     }
 
     /// Returns the first step of this waiting line if it needs a reservation: no worker has enough free resources for
@@ -126,7 +128,7 @@ impl Core {
         // A pool-wide lane can have many more hosts than the sample below, and any of them may have room.
         let has_host_with_room = || {
             let mut roomy = self.slots.with_room(lane.pool(), step.wants.size);
-            matches!(lane, Lane::Able(..)) && roomy.any(|worker| self.can_run(worker, step.needs) && may_queue(worker))
+            matches!(lane, Lane::Able(..)) && roomy.any(|worker| self.can_run(worker, &step.needs) && may_queue(worker))
         };
         let may_go = self.hosts_for(&step).take(SAMPLE).any(|(worker, _)| may_queue(worker)) || has_host_with_room();
         (!may_go).then_some(step)
@@ -137,7 +139,7 @@ impl Core {
     pub(super) fn reserve(&mut self, step: &SizedStep) {
         let lane = &step.wants.lane;
         let held = self.reservations.worker_of(lane);
-        let serves = |slots: &WorkerSlots| slots.slots > 0 && slots.meets(step.needs);
+        let serves = |slots: &WorkerSlots| slots.slots > 0 && slots.meets(&step.needs);
         let kept = held.filter(|worker| self.slots.of_worker(worker).is_some_and(serves));
         let wait = |(worker, slots): &(&WorkerId, &WorkerSlots)| {
             (Some(*worker) != held, self.reservations.at(worker).len(), slots.owned + slots.queued)
@@ -193,7 +195,7 @@ impl Core {
         let outgrows = |child: usize| {
             let needs = self.needs(run, child);
             match queue {
-                JobQueue::Worker(worker) => !self.can_run(worker, needs),
+                JobQueue::Worker(worker) => !self.can_run(worker, &needs),
                 JobQueue::Pool(_) | JobQueue::Pool2(_) => needs.host != Size::NONE,
             }
         };

@@ -19,7 +19,9 @@ impl Core {
     pub(super) fn could_get(&self, run: &Run, index: usize) -> impl Fn(&WorkerId) -> bool {
         let pool = &run.planned(index).spec.pool;
         let needs = self.needs(run, index);
-        move |worker| self.slots.of_worker(worker).is_some_and(|it| it.slots > 0 && it.pool == *pool && it.meets(needs))
+        move |worker| {
+            self.slots.of_worker(worker).is_some_and(|it| it.slots > 0 && it.pool == *pool && it.meets(&needs))
+        }
     }
 
     /// A sample of the workers that could get a step.

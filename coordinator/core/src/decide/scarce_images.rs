@@ -55,7 +55,7 @@ impl Core {
         self.narrow(run, index, among, |slots| engines.contains(&slots.engine)).or_else(|| {
             let fetches = |worker: &&WorkerId| self.slots.of_worker(worker).is_some_and(WorkerSlots::transfers);
             let to: Vec<_> = among.workers.iter().filter(fetches).cloned().collect();
-            let can_move = self.can_transfer(&run.planned(index).spec.pool, self.needs(run, index).at_least(), image);
+            let can_move = self.can_transfer(&run.planned(index).spec.pool, &self.needs(run, index).at_least(), image);
             (can_move && !to.is_empty()).then(|| Placement::Transfer { snapshot: image.id.clone(), to: Some(to) })
         })
     }
@@ -74,8 +74,9 @@ impl Core {
         let anywhere = |base: &Base| {
             let pool = &run.planned(index).spec.pool;
             let needs = self.needs(run, index);
-            let able = self.slots.able(pool, needs.capabilities).filter(|(_, it)| it.meets(needs) && is_untried(it));
-            self.place_on_workers(needs, pool, able.map(|(worker, _)| worker.clone()).collect(), None, base.clone())
+            let able =
+                self.slots.able(pool, needs.abilities.clone()).filter(|(_, it)| it.meets(&needs) && is_untried(it));
+            self.place_on_workers(&needs, pool, able.map(|(worker, _)| worker.clone()).collect(), None, base.clone())
         };
         match placed {
             Placement::Pool(base) => anywhere(base),
@@ -92,7 +93,7 @@ impl Core {
             return Some(Placement::Beside(all.clone()));
         }
         let pool = &run.planned(index).spec.pool;
-        self.place_on_workers(self.needs(run, index), pool, workers, all.owner.clone(), all.base.clone())
+        self.place_on_workers(&self.needs(run, index), pool, workers, all.owner.clone(), all.base.clone())
     }
 
     /// Records which service images and build base images an attempt could not get on its host.

@@ -111,7 +111,7 @@ impl Core {
                     && self.slots.beside(engine).any(|worker| self.fits(worker, last.as_ref()))
             };
             let count = (steps.len() / 2).max(usize::from(starts_on(engine) && !starts_on(from)));
-            if count == 0 || !self.all_can_run(&key.pool, engine, key.needs) {
+            if count == 0 || !self.all_can_run(&key.pool, engine, &key.needs) {
                 continue;
             }
             for (id, index) in steps.iter().rev().take(count).copied().collect::<Vec<_>>() {
@@ -207,7 +207,7 @@ impl Core {
             return Vec::new();
         };
         let is_able = |worker: &WorkerId, slots: &WorkerSlots| {
-            to.map_or_else(|| slots.pool == *pool && slots.meets(*needs), |to| to.contains(worker))
+            to.map_or_else(|| slots.pool == *pool && slots.meets(needs), |to| to.contains(worker))
         };
         let (id, index) = demand.any();
         let size = self.state.runs[&id].size(index);
@@ -252,7 +252,7 @@ impl Core {
     }
 
     /// Whether a snapshot can be transferred to some host of this pool that lacks the snapshot and meets `needs`.
-    pub(super) fn can_transfer(&self, pool: &PoolName, needs: Needs, start: &StartSnapshot) -> bool {
+    pub(super) fn can_transfer(&self, pool: &PoolName, needs: &Needs, start: &StartSnapshot) -> bool {
         let Some(copies) = self.fleet.transfers.get(&start.id) else { return false };
         let engines = self.engines_with(start);
         copies.given_up(self.fleet.tick).is_none()

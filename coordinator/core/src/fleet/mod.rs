@@ -4,6 +4,7 @@
 //! Losing this data at any moment is safe: a new leader starts without it. Every decision that is based on this data is
 //! recorded as a journal entry.
 
+mod datasets;
 mod image_hosts;
 mod logs;
 mod queues;
@@ -15,8 +16,9 @@ use std::sync::Arc;
 
 use longshore_protocol::event::AttemptId;
 use longshore_protocol::heartbeat::Heartbeat;
-use longshore_protocol::{ImageHash, Incarnation, RunId, SnapshotId, WorkerId};
+use longshore_protocol::{DatasetName, ImageHash, Incarnation, RunId, SnapshotId, WorkerId};
 
+pub(crate) use self::datasets::Scan;
 pub(crate) use self::image_hosts::{ImageHosts, Presence};
 pub(crate) use self::logs::{Logs, StoredNotice};
 pub(crate) use self::queues::Queues;
@@ -85,8 +87,8 @@ pub(crate) struct WorkerStatus {
     /// An operator has drained the worker (P30).
     pub(crate) draining: bool,
     pub(crate) token_refused: bool,
-    /// The worker's process has sent its last heartbeat (P8).
-    pub(crate) left: bool,
+    /// What this leader knows of the worker's data sets (P39). It has not asked about those that are missing here.
+    pub(crate) scans: BTreeMap<DatasetName, Scan>,
     /// The attempts whose buffered output has used up the disk space that the worker allows them (P15).
     pub(crate) full: Vec<AttemptId>,
     /// The worker's attempts that wait for memory, CPUs or GPUs.

@@ -3,9 +3,12 @@
 
 use longshore_pipeline::{Pipeline, RowData};
 use longshore_protocol::event::{AttemptId, Hello};
+use longshore_protocol::features::DatasetVersion;
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::transfer::Transfer;
-use longshore_protocol::{Attempt, ExecutionId, Incarnation, Outcome, RunId, SnapshotId, WorkerId};
+use longshore_protocol::{
+    Attempt, DatasetName, ExecutionId, Incarnation, Outcome, PoolName, RunId, SnapshotId, WorkerId,
+};
 use serde::{Deserialize, Serialize};
 
 use super::attempt::{CacheLook, End, JournaledBase, LogGap, RetryCause};
@@ -95,6 +98,11 @@ pub enum Entry {
     #[serde(rename = "back")]
     #[strum(serialize = "back")]
     WorkerReturned {
+        /// The worker.
+        worker: WorkerId,
+    },
+    /// A worker's process was told to stop, and has sent its last heartbeat (P8). New in format 14.
+    WorkerLeft {
         /// The worker.
         worker: WorkerId,
     },
@@ -283,6 +291,19 @@ pub enum Entry {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         row: Option<ExecutionId>,
     },
+    /// A shared data set was pinned to one version for the rest of the run (P39). New in format 14.
+    DatasetPinned {
+        /// The run.
+        run: RunId,
+        /// The pool of the steps that read the data set. Another pool may have other files under the same name.
+        pool: PoolName,
+        /// The data set.
+        dataset: DatasetName,
+        /// The version.
+        version: DatasetVersion,
+        /// The worker that has found this version.
+        worker: WorkerId,
+    },
     /// An attempt gets no job. It will reuse the result of a step with the same cache key, which has run (P25) or is
     /// running (P26).
     Followed {
@@ -369,6 +390,7 @@ impl Entry {
             Self::EventsProcessed { worker, .. }
             | Self::Joined { worker, .. }
             | Self::WorkerReturned { worker }
+            | Self::WorkerLeft { worker }
             | Self::LeaseEnded { worker, .. } => Some(worker),
             _ => None,
         }
@@ -384,10 +406,12 @@ impl Entry {
             Self::EventsProcessed { .. }
             | Self::Joined { .. }
             | Self::WorkerReturned { .. }
+            | Self::WorkerLeft { .. }
             | Self::LeaseEnded { .. } => None,
             Self::Submitted { run, .. }
             | Self::CancelAsked { run, .. }
             | Self::ClockJumped { run, .. }
+            | Self::DatasetPinned { run, .. }
             | Self::RetryAsked { run, .. }
             | Self::RunSettled { run, .. } => Some((*run, None)),
             Self::Transferred { run, execution, .. } | Self::ImageResolved { run, row: execution, .. } => {

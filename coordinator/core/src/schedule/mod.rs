@@ -8,6 +8,7 @@
 //!
 //! [`Demands`] groups the same steps by the snapshot that they start from, and [`EqualSteps`] by their cache key.
 
+mod abilities;
 mod by_room;
 mod demand;
 mod equal;
@@ -19,6 +20,7 @@ mod ready;
 mod run_groups;
 mod slots;
 
+pub(crate) use self::abilities::{Abilities, DatasetMatch, OfferedDatasets, WantedDatasets};
 pub(crate) use self::demand::{Demand, DemandKey, Demands, Requirements, Search};
 pub(crate) use self::equal::EqualSteps;
 pub use self::fair_share::WEIGHT_MAX;

@@ -12,6 +12,7 @@ use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::capacity::Size;
 use longshore_protocol::{EngineId, PoolName, RunId, WorkerId};
 
+use super::abilities::Abilities;
 use super::fair_share::FairShare;
 use super::least_first::LeastFirst;
 
@@ -23,9 +24,9 @@ pub(crate) enum Lane {
     Worker(PoolName, WorkerId, Size),
     /// Any worker of the pool that uses this Docker Engine, which has the files.
     Engine(PoolName, EngineId, Size),
-    /// The steps can run on any worker of the pool that has these capabilities (P28) and enough free resources. They
+    /// The steps can run on any worker of the pool that has these abilities and enough free resources. They
     /// cannot use a shared job queue, because any worker could take them from it.
-    Able(PoolName, Capabilities, Size),
+    Able(PoolName, Abilities, Size),
     /// Any worker of the pool.
     Pool(PoolName),
 }
@@ -49,9 +50,10 @@ impl Lane {
         matches!(self, Self::Worker(.., class) | Self::Engine(.., class) | Self::Able(.., class) if *class != Size::NONE)
     }
 
-    /// Returns the waiting line for steps that need these capabilities and resources but are not tied to a host.
-    pub(crate) fn anywhere(pool: &PoolName, needs: Capabilities, size: Size) -> Self {
-        if size == Size::NONE && Capabilities::of_second_queue().covers(needs) {
+    /// Returns the waiting line for steps that need these abilities and resources but are not tied to a host.
+    pub(crate) fn anywhere(pool: &PoolName, needs: Abilities, size: Size) -> Self {
+        if size == Size::NONE && needs.datasets.is_empty() && Capabilities::of_second_queue().covers(needs.capabilities)
+        {
             Self::Pool(pool.clone())
         } else {
             Self::Able(pool.clone(), needs, size.class())
@@ -214,11 +216,11 @@ impl Ready {
         }
     }
 
-    /// A pool's waiting lines for steps that need special capabilities, or memory, CPUs or GPUs. There are only a few
+    /// A pool's waiting lines for steps that need special abilities, or memory, CPUs or GPUs. There are only a few
     /// such lines.
     pub(crate) fn able_lanes(&self, pool: &PoolName) -> Vec<Lane> {
         let from_first =
-            self.lanes.range(Lane::Able(pool.clone(), Capabilities::NONE, Size::NONE)..).map(|(lane, _)| lane);
+            self.lanes.range(Lane::Able(pool.clone(), Abilities::default(), Size::NONE)..).map(|(lane, _)| lane);
         from_first.take_while(|lane| matches!(lane, Lane::Able(of, ..) if of == pool)).cloned().collect()
     }
 

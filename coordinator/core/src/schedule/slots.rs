@@ -12,6 +12,7 @@ use longshore_protocol::capacity::{Capacity, Size};
 use longshore_protocol::pull::PullPolicy;
 use longshore_protocol::{EngineId, PoolName, WorkerId};
 
+use super::abilities::{Abilities, DatasetMatch, OfferedDatasets, WantedDatasets};
 use super::by_room::{ByRoom, covers};
 
 /// How many hosts a placement compares, out of any number. The best of 16 random hosts is usually among the best tenth.
@@ -35,12 +36,16 @@ pub(crate) struct Slots {
     by_room: BTreeMap<PoolName, ByRoom>,
     /// For each pool, the number of workers with each set of capabilities.
     versions: Census<Capabilities>,
-    /// For each pool, the number of workers with each combination of capacity and capabilities. Only workers that are
-    /// accepting jobs and have reported their capacity are counted.
-    kinds: Census<(Capacity, Capabilities)>,
+    /// For each pool, the number of workers of each kind. Only workers that are accepting jobs and have reported their
+    /// capacity are counted.
+    kinds: Census<Kind>,
+    /// For each pool, the number of workers with each combination of data sets and versions.
+    datasets: Census<OfferedDatasets>,
     /// For each pool, the number of workers with each pull policy.
     policies: Census<PullPolicy>,
 }
+
+type Kind = (Capacity, Capabilities, OfferedDatasets);
 
 /// For each pool, the number of workers that have each value of a property. INVARIANT: no count is 0.
 type Census<T> = BTreeMap<PoolName, BTreeMap<T, usize>>;
@@ -66,11 +71,10 @@ fn recount<T: Ord>(
     }
 }
 
-/// The capabilities and total resources that make a worker eligible for a step, regardless of its current load.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// The abilities and total resources that make a worker eligible for a step, regardless of its current load.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Needs {
-    /// The capabilities that the step's run needs (P28).
-    pub(crate) capabilities: Capabilities,
+    pub(crate) abilities: Abilities,
     /// The resources that the host must have. This always includes the step's GPUs. It includes memory and CPUs only if
     /// some workers of the pool have too little.
     pub(crate) host: Size,
@@ -79,8 +83,8 @@ pub(crate) struct Needs {
 impl Needs {
     /// Returns these needs without memory and CPUs. A host that has too little of those can still run the step if it
     /// runs nothing else.
-    pub(crate) fn at_least(self) -> Self {
-        Self { host: Size { gpus: self.host.gpus, ..Size::NONE }, ..self }
+    pub(crate) fn at_least(&self) -> Self {
+        Self { abilities: self.abilities.clone(), host: Size { gpus: self.host.gpus, ..Size::NONE } }
     }
 }
 
@@ -96,6 +100,7 @@ pub(crate) struct WorkerSlots {
     /// Jobs in the worker's own queue.
     pub(crate) queued: usize,
     pub(crate) capabilities: Capabilities,
+    pub(crate) datasets: OfferedDatasets,
     pub(crate) capacity: Capacity,
     /// The resources that the owned attempts and queued jobs take.
     pub(crate) used: Size,
@@ -154,12 +159,17 @@ impl WorkerSlots {
         })
     }
 
-    pub(crate) fn meets(&self, needs: Needs) -> bool {
-        self.capabilities.covers(needs.capabilities) && self.capacity.holds(needs.host)
+    pub(crate) fn meets(&self, needs: &Needs) -> bool {
+        self.has(&needs.abilities) && self.capacity.holds(needs.host)
     }
 
-    fn kind(&self) -> Option<(Capacity, Capabilities)> {
-        (self.slots > 0 && !self.capacity.is_unknown()).then_some((self.capacity, self.capabilities))
+    fn has(&self, abilities: &Abilities) -> bool {
+        self.capabilities.covers(abilities.capabilities) && self.datasets.covers(&abilities.datasets)
+    }
+
+    fn kind(&self) -> Option<Kind> {
+        (self.slots > 0 && !self.capacity.is_unknown())
+            .then(|| (self.capacity, self.capabilities, self.datasets.clone()))
     }
 
     /// Whether the worker can push and fetch snapshots, and resolve image names.
@@ -207,6 +217,7 @@ impl Slots {
         recount(&mut self.kinds, [before.as_ref(), now.as_ref()], WorkerSlots::kind);
         recount(&mut self.policies, [before.as_ref(), now.as_ref()], |slots| slots.pull);
         recount(&mut self.versions, [before.as_ref(), now.as_ref()], |slots| Some(slots.capabilities));
+        recount(&mut self.datasets, [before.as_ref(), now.as_ref()], |slots| Some(slots.datasets.clone()));
         self.update_members(worker, before.as_ref(), now.as_ref());
         self.update_room(worker, before.as_ref(), now.as_ref());
         if let Some(before) = &before {
@@ -290,14 +301,17 @@ impl Slots {
 
     /// Computes what a worker must have to get a step of this size. A step goes to a host that is large enough, if its
     /// pool has one. Otherwise it goes to the hosts with the most memory.
-    pub(crate) fn needs(&self, pool: &PoolName, capabilities: Capabilities, size: Size) -> Needs {
-        let least = Needs { capabilities, host: size }.at_least();
+    pub(crate) fn needs(&self, pool: &PoolName, abilities: Abilities, size: Size) -> Needs {
+        let least = Needs { abilities, host: Size { gpus: size.gpus, ..Size::NONE } };
         if size == least.host {
             return least;
         }
+        let Abilities { capabilities, datasets } = &least.abilities;
         let kinds = self.kinds.get(pool).into_iter().flat_map(BTreeMap::keys);
-        let able = kinds.filter(|(capacity, has)| has.covers(capabilities) && capacity.holds(least.host));
-        let hosts = || able.clone().map(|(capacity, _)| capacity);
+        let able = kinds.filter(|(capacity, has, offers)| {
+            has.covers(*capabilities) && offers.covers(datasets) && capacity.holds(least.host)
+        });
+        let hosts = || able.clone().map(|(capacity, ..)| capacity);
         let host = if hosts().any(|capacity| capacity.holds(size)) {
             size
         } else {
@@ -307,7 +321,18 @@ impl Slots {
             let memory_bytes = if size.memory_bytes <= most { size.memory_bytes } else { most / 10 * 9 };
             Size { memory_bytes, ..least.host }
         };
-        if hosts().all(|capacity| capacity.holds(host)) { least } else { Needs { capabilities, host } }
+        if hosts().all(|capacity| capacity.holds(host)) { least } else { Needs { host, ..least } }
+    }
+
+    /// The best match of any live worker of a pool for a step's data sets.
+    pub(crate) fn dataset_match(&self, pool: &PoolName, wanted: &WantedDatasets) -> DatasetMatch {
+        let each = self.dataset_offers(pool).map(|offered| offered.compare(wanted));
+        if wanted.is_empty() { DatasetMatch::Equal } else { each.max().unwrap_or(DatasetMatch::Missing) }
+    }
+
+    /// The distinct combinations of data sets and versions in a pool. There are only a few.
+    pub(crate) fn dataset_offers(&self, pool: &PoolName) -> impl Iterator<Item = &OfferedDatasets> {
+        self.datasets.get(pool).into_iter().flat_map(BTreeMap::keys)
     }
 
     pub(crate) fn of_worker(&self, worker: &WorkerId) -> Option<&WorkerSlots> {
@@ -341,13 +366,17 @@ impl Slots {
         candidates.filter(move |worker| self.workers[*worker].room().is_some_and(|room| covers(room, size)))
     }
 
-    /// The workers of a pool that have these capabilities, the least loaded first.
-    pub(crate) fn able(&self, pool: &PoolName, needs: Capabilities) -> impl Iterator<Item = (&WorkerId, &WorkerSlots)> {
+    /// The workers of a pool that have these abilities, the least loaded first.
+    pub(crate) fn able<'a>(
+        &'a self,
+        pool: &PoolName,
+        needs: Abilities,
+    ) -> impl Iterator<Item = (&'a WorkerId, &'a WorkerSlots)> + use<'a> {
         let all = self.by_load.get(pool).into_iter().flatten().map(|(_, worker)| (worker, &self.workers[worker]));
-        all.filter(move |(_, slots)| slots.capabilities.covers(needs))
+        all.filter(move |(_, slots)| slots.has(&needs))
     }
 
-    /// The workers that have these capabilities and a free slot that no queued job will take. `pool_queued` is the
+    /// The workers that have these abilities and a free slot that no queued job will take. `pool_queued` is the
     /// number of jobs in the pool's shared queues. Busy workers are excluded, because a job in a worker's own queue
     /// cannot move to another worker that becomes free sooner.
     ///
@@ -356,13 +385,13 @@ impl Slots {
     pub(crate) fn able_and_free(
         &self,
         pool: &PoolName,
-        needs: Capabilities,
+        needs: Abilities,
         size: Size,
         pool_queued: usize,
     ) -> impl Iterator<Item = &WorkerId> {
         let has_spare = pool_queued < self.of_pool(pool).spare;
-        let least_loaded = self.able(pool, needs).take(SAMPLE).take_while(|(_, slots)| slots.spare() > 0);
-        let others = self.with_room(pool, size).filter(move |worker| self.workers[*worker].capabilities.covers(needs));
+        let least_loaded = self.able(pool, needs.clone()).take(SAMPLE).take_while(|(_, slots)| slots.spare() > 0);
+        let others = self.with_room(pool, size).filter(move |worker| self.workers[*worker].has(&needs));
         least_loaded.map(|(worker, _)| worker).chain(others).take_while(move |_| has_spare)
     }
 

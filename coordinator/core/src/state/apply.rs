@@ -29,6 +29,7 @@ impl JournalState {
             Entry::EventsProcessed { worker, incarnation, number } => self.heard(worker, *incarnation, *number),
             Entry::Joined { worker, incarnation, hello } => self.joined(worker, *incarnation, hello),
             Entry::WorkerReturned { worker } => self.set_alive(worker, true, false),
+            Entry::WorkerLeft { worker } => self.worker_left(worker),
             Entry::LeaseEnded { worker, left } => self.set_alive(worker, false, *left),
             Entry::Evaluated { run, execution, evaluation } => self.evaluated(*run, *execution, evaluation, at),
             &Entry::Dispatched { run, execution, attempt, ref queue, ref base, .. } => {
@@ -59,6 +60,9 @@ impl JournalState {
             Entry::ClockJumped { run, by_ms } => self.run(*run).map(|run| run.clock_jumped(*by_ms, at)),
             Entry::Transferred { run, .. } => self.run(*run).map(drop),
             Entry::ImageResolved { run, name, found, row } => self.image_resolved(*run, name, found.as_ref(), *row, at),
+            Entry::DatasetPinned { run, pool, dataset, version, .. } => {
+                self.dataset_pinned(*run, (pool.clone(), dataset.clone()), version)
+            }
             &Entry::Followed { run, execution, attempt, ref origin, ref log } => {
                 let follows = Follows { origin: origin.clone(), log: log.clone(), sources: None, tried_again: false };
                 self.followed(&AttemptId { run, execution, attempt }, follows, at)
@@ -123,6 +127,7 @@ impl JournalState {
             rebuilds_open: 0,
             logs_open: 0,
             logs_detached: 0,
+            datasets: BTreeMap::new(),
             images: BTreeMap::new(),
             clock_jumps: BTreeMap::new(),
         };
@@ -204,6 +209,13 @@ impl JournalState {
         ensure(worker.alive != alive, "nothing changes")?;
         worker.alive = alive;
         worker.left = left;
+        Ok(())
+    }
+
+    fn worker_left(&mut self, worker: &WorkerId) -> Checked {
+        let worker = self.workers.get_mut(worker).ok_or("the worker never joined")?;
+        ensure(worker.alive && !worker.left, "the worker is gone already")?;
+        worker.left = true;
         Ok(())
     }
 

@@ -66,6 +66,8 @@ pub(crate) struct Common {
     /// The hash of the source files of this step and its ancestors. Set only if snapshots with the same cache key can
     /// have different sources (P36).
     pub(crate) seen_sources: Option<BlobHash>,
+    /// Whether the step is cached, or a cached step continues with its files.
+    pub(crate) is_in_cache_key: bool,
     pub(crate) retry: Retry,
     pub(crate) has_cache_key: bool,
     pub(crate) has_only_files: bool,
@@ -97,8 +99,9 @@ impl CompactPipeline {
     /// Compacts a pipeline. `cached` has one entry per step: see [`recipes`](super::recipes).
     pub(crate) fn new(tenant: &str, pipeline: &Pipeline, cached: Vec<CacheIdentity>) -> Self {
         let mut steps: Vec<CompactStep> = Vec::with_capacity(pipeline.steps.len());
-        for (step, CacheIdentity { recipe: cached, seen_sources }) in pipeline.steps.iter().zip(cached) {
-            let (text, common) = split(tenant, step, seen_sources);
+        for (step, CacheIdentity { recipe: cached, seen_sources, is_in_cache_key }) in pipeline.steps.iter().zip(cached)
+        {
+            let (text, common) = split(tenant, step, seen_sources, is_in_cache_key);
             // Look for identical settings only in the previous two steps. The instances of a matrix are adjacent, or
             // alternate with the instances of one other matrix.
             let before = steps.iter().rev().take(2).find(|before| *before.common == common);
@@ -121,7 +124,7 @@ impl CompactPipeline {
     }
 }
 
-fn split(tenant: &str, step: &PlannedStep, seen_sources: Option<BlobHash>) -> (Text, Common) {
+fn split(tenant: &str, step: &PlannedStep, seen_sources: Option<BlobHash>, is_in_cache_key: bool) -> (Text, Common) {
     let PlannedStep { name: _, parent, needs: _, spec, sources, retry, cache_key, cache, .. } = step;
     let (text, rest) = match &spec.command {
         Command::Script { script, shell } => {
@@ -141,6 +144,7 @@ fn split(tenant: &str, step: &PlannedStep, seen_sources: Option<BlobHash>) -> (T
         spec: StepSpec { command: rest, ..spec.clone() },
         sources: sources.clone(),
         seen_sources,
+        is_in_cache_key,
         retry: retry.clone(),
         has_only_files: step.only_files().is_some(),
         has_cache_key: cache_key.is_some(),

@@ -8,6 +8,7 @@ mod blame;
 mod check;
 mod clock;
 mod compact;
+mod datasets;
 mod evaluated;
 mod files;
 mod graph;
@@ -30,6 +31,7 @@ use foldhash::fast::FixedState;
 use indexmap::IndexSet;
 use longshore_pipeline::Retry;
 use longshore_protocol::event::{AttemptId, Hello};
+use longshore_protocol::features::DatasetVersion;
 use longshore_protocol::outcome::CancelledBy;
 use longshore_protocol::{Attempt, ExecutionId, Incarnation, Outcome, RunId, StepName, WorkerId};
 
@@ -37,6 +39,7 @@ pub(crate) use self::approval::Approval;
 pub(crate) use self::attempt_state::AttemptState;
 pub use self::check::Illegal;
 use self::compact::{CompactPipeline, CompactStep};
+pub(crate) use self::datasets::DatasetKey;
 use self::evaluated::Evaluated;
 pub(crate) use self::files::{StartSnapshot, StepFiles};
 pub(crate) use self::graph::Graph;
@@ -108,6 +111,8 @@ pub(crate) struct Run {
     pub(crate) logs_detached: u32,
     /// The images whose names must be resolved (P24).
     pub(crate) images: BTreeMap<ImageName, RunImage>,
+    /// The pinned versions of shared data sets (P39). They stay when the user retries the run.
+    pub(crate) datasets: BTreeMap<DatasetKey, DatasetVersion>,
     /// The forward jumps of the clock during this run. The key is the time just after a jump, and the value is the
     /// jump's length.
     pub(crate) clock_jumps: BTreeMap<Millis, u64>,
@@ -198,7 +203,7 @@ pub(crate) struct Worker {
     /// Whether the worker's lease is valid. INVARIANT: once an input has been handled, a worker with an expired lease
     /// owns no unfinished attempts, because nothing would ever end them. Sandboxes are the exception (P34).
     pub(crate) alive: bool,
-    /// Whether the lease has ended after the worker said that it leaves.
+    /// Whether the worker has said that it leaves. Its lease still runs out as usual, because it may be restarting.
     pub(crate) left: bool,
     /// The worker's unfinished attempts, each with the number of the event in which the worker accepted it. Every
     /// heartbeat sent after that event must list the attempt (P7).

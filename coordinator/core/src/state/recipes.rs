@@ -15,6 +15,8 @@ pub(crate) struct CacheIdentity {
     /// The hash of the source files of the step and its ancestors. See
     /// [`Common::seen_sources`](super::compact::Common::seen_sources).
     pub(super) seen_sources: Option<BlobHash>,
+    /// Whether the step is cached, or a cached step continues with its files.
+    pub(super) is_in_cache_key: bool,
 }
 
 /// What a step's children inherit for their own cache keys.
@@ -50,8 +52,9 @@ pub(super) fn of_steps(tenant: &str, pipeline: &Pipeline, graph: &Graph) -> Vec<
         let identity = own.as_ref().filter(|_| step.is_cached()).map(|own| CacheIdentity {
             recipe: Some(Box::new(own.recipe.clone())),
             seen_sources: own.omits_sources.then(|| own.sources.clone()),
+            is_in_cache_key: true,
         });
-        identities.push(identity.unwrap_or_default());
+        identities.push(identity.unwrap_or(CacheIdentity { is_in_cache_key: wanted[index], ..Default::default() }));
         all.push(own);
     }
     identities

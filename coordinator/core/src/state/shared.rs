@@ -62,7 +62,7 @@ impl Run {
     }
 
     /// Extends a step's cache key with what was not known at submission: its data set row, its service images and build
-    /// base images, and its evaluated inputs and values.
+    /// base images, the versions of its shared data sets, and its evaluated inputs and values.
     fn with_evaluation(&self, mut recipe: RecipeHash, step: usize) -> Option<RecipeHash> {
         if let Some(row) = self.rows.row_of(step) {
             // P25: include the resource limits in every row's cache key, so that changing them reruns all rows.
@@ -77,6 +77,9 @@ impl Run {
         }
         if self.other_images(step).next().is_some() {
             recipe = recipe.with(&hash_of(&self.other_contents(step)?));
+        }
+        for name in self.dataset_names(step) {
+            recipe = recipe.with(&self.dataset_version(step, name)?.0);
         }
         match &self.steps[step].evaluated {
             Some(evaluated) => Some(recipe.with(&evaluated.hash)),

@@ -9,6 +9,7 @@ mod row_views;
 mod rows;
 mod steps;
 mod waiting;
+mod worker_state;
 
 use std::collections::BTreeMap;
 
@@ -29,6 +30,7 @@ pub use self::missing::Missing;
 pub use self::queue::{PoolQueue, QueueView, TenantQueue, WaitReason, WaitingRun, WaitingSteps};
 pub use self::rows::{RowView, RowsView};
 pub use self::waiting::WaitsFor;
+pub use self::worker_state::WorkerState;
 use super::journal::Millis;
 pub use super::journal::{Origin, RateRange, RowCounts, RunOutcome, Verdict};
 
@@ -244,6 +246,9 @@ pub struct WorkerView {
     /// What the worker can do: `transfers`, `features`, `chained_builds`. Older coordinators leave this empty.
     #[serde(default)]
     pub capabilities: Capabilities,
+    /// The shared data sets that the worker offers, if any.
+    #[serde(default, skip_serializing_if = "std::collections::BTreeSet::is_empty")]
+    pub datasets: std::collections::BTreeSet<longshore_protocol::DatasetName>,
     /// How many steps the worker runs at the same time.
     pub slots: u32,
     /// The memory, CPUs and GPUs that the worker has for steps. Absent for workers before 0.3.0.

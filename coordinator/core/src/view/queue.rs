@@ -184,7 +184,9 @@ impl Core {
                 WaitReason::NoWorker
             }
             Hold::AnyHost { .. } | Hold::OneHost | Hold::Queued if slots.slots == 0 => WaitReason::WorkersUnavailable,
-            Hold::AnyHost { needs, .. } if self.slots.able(pool, *needs).next().is_none() => WaitReason::AbleWorker,
+            Hold::AnyHost { needs, .. } if self.slots.able(pool, needs.clone()).next().is_none() => {
+                WaitReason::AbleWorker
+            }
             Hold::AnyHost { is_sized: true, .. } if !is_full => WaitReason::Resources,
             Hold::OneHost if !is_full => WaitReason::Host,
             Hold::Queued if slots.spare > 0 => WaitReason::Claim,

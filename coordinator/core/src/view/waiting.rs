@@ -2,7 +2,7 @@
 
 use longshore_protocol::capabilities::Capabilities;
 use longshore_protocol::capacity::Size;
-use longshore_protocol::{PoolName, RunId, StepName, WorkerId};
+use longshore_protocol::{DatasetName, PoolName, RunId, StepName, WorkerId};
 
 use crate::decide::{Core, group_member};
 use crate::journal::{ImageName, JobQueue, Millis};
@@ -74,6 +74,15 @@ pub enum WaitsFor {
         /// What the workers lack.
         lacking: Capabilities,
     },
+    /// The step is waiting for a worker that has its shared data sets (P39).
+    Datasets {
+        /// The pool.
+        pool: PoolName,
+        /// The data sets.
+        names: Vec<DatasetName>,
+        /// Whether some worker offers them, and is still reading them to find their versions.
+        are_offered: bool,
+    },
     /// The step is waiting because no worker of its pool has enough GPUs.
     Gpus {
         /// The pool.
@@ -138,6 +147,9 @@ impl Core {
         }
         if let Some(lacking) = self.lacking(run, index) {
             return Some(WaitsFor::AbleWorker { pool: run.planned(index).spec.pool.clone(), lacking });
+        }
+        if let Some(waits) = self.awaited_datasets(run, index) {
+            return Some(waits);
         }
         if let Some(most) = self.too_few_gpus(run, index) {
             let spec = &run.planned(index).spec;
@@ -237,7 +249,7 @@ impl Core {
         }
         let queued = match &**lane {
             Lane::Pool(pool) => self.queued_in(pool),
-            Lane::Able(pool, needs, _) => self.slots.able(pool, *needs).map(|(_, slots)| slots.queued).sum(),
+            Lane::Able(pool, needs, _) => self.slots.able(pool, needs.clone()).map(|(_, slots)| slots.queued).sum(),
             Lane::Engine(_, engine, _) => {
                 let queues = self.slots.beside(engine).map(|worker| JobQueue::Worker(worker.clone()));
                 queues.map(|queue| self.fleet.queues.len(&queue)).sum()
@@ -246,7 +258,7 @@ impl Core {
         };
         let waiting = self.ready.len(lane);
         let priority = planned.priority;
-        let needs = if let Lane::Able(_, needs, _) = **lane { needs } else { run.pipeline.needs };
+        let needs = if let Lane::Able(_, needs, _) = &**lane { needs.clone() } else { run.pipeline.needs.into() };
         let slots = self.slots.able(&pool, needs).map(|(_, slots)| slots.slots).sum();
         Some(WaitsFor::Turn { pool, slots, queued, waiting, priority })
     }

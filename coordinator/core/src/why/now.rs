@@ -72,6 +72,14 @@ fn waits_for_turn(waits: &WaitsFor) -> Option<String> {
         WaitsFor::AbleWorker { pool, lacking } => {
             format!("its pipeline has {lacking}, which the workers of pool {pool} do not know: upgrade one of them")
         }
+        WaitsFor::Datasets { pool, names, are_offered } => {
+            let names = words::datasets(names);
+            if *are_offered {
+                format!("a worker of pool {pool} is reading {names}, to find out whether any file has changed")
+            } else {
+                format!("no worker of pool {pool} has {names}: start one with `--dataset NAME=DIR`")
+            }
+        }
         WaitsFor::Gpus { pool, wanted, most } => {
             let has = if *most == 0 { "any".to_owned() } else { format!("more than {most}") };
             let wanted = counted(*wanted, "GPU");

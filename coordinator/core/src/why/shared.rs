@@ -35,6 +35,14 @@ impl<'a> Timeline<'a> {
                 };
                 self.add(at, About::Files, text);
             }
+            (Entry::DatasetPinned { pool, dataset, version, worker, .. }, _)
+                if pool == self.pool()
+                    && self.step.spec.features.shape.datasets.iter().any(|it| it.name == *dataset) =>
+            {
+                let (version, worker) = (version.short(), words::worker(worker));
+                let text = format!("in this run, the data set {dataset} has the version {version}, as on {worker}");
+                self.add(at, About::Files, text);
+            }
             (Entry::Followed { execution, attempt, origin, .. }, _) if *execution == self.execution => {
                 self.follows = Some(origin);
                 self.backoff_until = None;
@@ -66,6 +74,7 @@ impl<'a> Timeline<'a> {
                 | Entry::EventsProcessed { .. }
                 | Entry::Joined { .. }
                 | Entry::WorkerReturned { .. }
+                | Entry::WorkerLeft { .. }
                 | Entry::LeaseEnded { .. }
                 | Entry::Evaluated { .. }
                 | Entry::Dispatched { .. }
@@ -82,6 +91,7 @@ impl<'a> Timeline<'a> {
                 | Entry::RebuildStarted { .. }
                 | Entry::Transferred { .. }
                 | Entry::ImageResolved { .. }
+                | Entry::DatasetPinned { .. }
                 | Entry::ClockJumped { .. }
                 | Entry::Followed { .. }
                 | Entry::Reused { .. }

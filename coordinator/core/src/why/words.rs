@@ -1,5 +1,6 @@
 //! Formats durations, lists, names and outcomes for use in sentences.
 
+use longshore_protocol::DatasetName;
 use longshore_protocol::{Outcome, WorkerId};
 
 use crate::journal::{JobQueue, Millis};
@@ -63,6 +64,12 @@ pub(crate) fn ended(outcome: &Outcome) -> String {
 /// Formats a count, for example as `1 slot`, `2 slots`.
 pub(super) fn counted(n: u32, noun: &str) -> String {
     format!("{n} {noun}{}", if n == 1 { "" } else { "s" })
+}
+
+/// Names shared data sets, for example as `the data sets a and b`.
+pub(crate) fn datasets<'a>(names: impl IntoIterator<Item = &'a DatasetName>) -> String {
+    let names: Vec<_> = names.into_iter().collect();
+    format!("the data {} {}", if names.len() == 1 { "set" } else { "sets" }, list(names))
 }
 
 #[cfg(test)]

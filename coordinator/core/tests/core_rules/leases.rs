@@ -32,6 +32,7 @@ fn p8_a_worker_that_leaves_keeps_its_lease_and_is_never_lost() {
     let mut last = core.new_heartbeat("leaves", vec![]);
     last.left = true;
     core.input(&Input::Heartbeat(last));
+    core.restart(); // a new leader must not have to hear it again
     assert_eq!(states(&core), [(true, true), (true, false)]);
     core.ticks(30);
     core.restart();

@@ -59,6 +59,7 @@ mod rows;
 
 // Steps that need not run.
 mod cache_records;
+mod datasets;
 mod followers;
 mod shared_faults;
 

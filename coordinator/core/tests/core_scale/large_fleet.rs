@@ -63,6 +63,7 @@ impl LargeFleet {
                 version: "0".to_owned(),
                 host: "h".to_owned(),
                 orphan_secs: None,
+                datasets: [].into(),
                 pull: Some(PullPolicy::Missing),
                 records: Vec::new(),
                 transfers: true,

@@ -211,6 +211,8 @@ impl Named {
                 | Entry::FilesLost { .. }
                 | Entry::Transferred { .. }
                 | Entry::ImageResolved { .. }
+                | Entry::DatasetPinned { .. }
+                | Entry::WorkerLeft { .. }
                 | Entry::ClockJumped { .. }
                 | Entry::Followed { .. }
                 | Entry::Detached { .. }

@@ -31,7 +31,7 @@ impl Writer {
 
     fn set_gauges(&mut self) {
         let workers = self.shared.workers.borrow();
-        let alive: Vec<_> = workers.iter().filter(|worker| worker.alive && !worker.left).collect();
+        let alive: Vec<_> = workers.iter().filter(|worker| worker.is_present()).collect();
         let left = workers.iter().filter(|worker| worker.left).count();
         let free: u32 = alive.iter().map(|worker| worker.slots_free).sum();
         let slots: u32 = alive.iter().map(|worker| worker.slots).sum();

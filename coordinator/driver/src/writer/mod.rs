@@ -300,7 +300,10 @@ impl Writer {
             Entry::Accepted { run, execution, attempt, .. } => {
                 claimed = self.early.take(&AttemptId { run: *run, execution: *execution, attempt: *attempt });
             }
-            Entry::Joined { worker, .. } | Entry::WorkerReturned { worker } | Entry::LeaseEnded { worker, .. } => {
+            Entry::Joined { worker, .. }
+            | Entry::WorkerReturned { worker }
+            | Entry::WorkerLeft { worker }
+            | Entry::LeaseEnded { worker, .. } => {
                 changes.workers.insert(worker.clone());
             }
             Entry::Submitted { .. }
@@ -322,6 +325,7 @@ impl Writer {
             | Entry::FilesLost { .. }
             | Entry::Transferred { .. }
             | Entry::ImageResolved { .. }
+            | Entry::DatasetPinned { .. }
             | Entry::ClockJumped { .. }
             | Entry::Reused { .. }
             | Entry::Detached { .. }

@@ -3,6 +3,7 @@
 
 pub(crate) mod builds;
 pub(crate) mod caches;
+pub(crate) mod datasets;
 pub(crate) mod docker;
 pub(crate) mod for_each;
 pub(crate) mod network;
@@ -64,6 +65,7 @@ pub(crate) fn check(features: &Features) -> Check {
     outputs::check("outputs", outputs)?;
     outputs::check("junit", junit)?;
     secrets::check(secrets, &shape.caches)?;
+    datasets::check_writable(shape, "the secret's file", secrets.iter().filter_map(|it| it.file.as_deref()))?;
     services::check(services)?;
     features.sidecars().try_for_each(|service| services::check_name(&service.name))?;
     push.as_deref().map_or(Ok(()), push::check)?;

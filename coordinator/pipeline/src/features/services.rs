@@ -180,6 +180,9 @@ fn check_one(service: &Service) -> Check {
     if !service.shape.caches.is_empty() {
         return Err("a service cannot have caches".to_owned());
     }
+    if !service.shape.datasets.is_empty() {
+        return Err("a service cannot have data sets".to_owned());
+    }
     no_gpus(&service.shape)?;
     shape::check(&service.shape)
 }

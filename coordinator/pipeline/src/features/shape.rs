@@ -165,6 +165,7 @@ pub(crate) fn check(shape: &Shape) -> Check {
     count("caches", shape.caches.len())?;
     count("tmpfs", shape.tmpfs.len())?;
     shape.caches.iter().try_for_each(caches::check)?;
+    super::datasets::check(shape)?;
     shape.shm_bytes.iter().chain(shape.tmpfs.values()).try_for_each(|bytes| memory_dir(*bytes))?;
     shape.tmpfs.keys().try_for_each(|path| mount_point("the tmpfs", path))?;
     shape.ulimits.iter().try_for_each(|(name, limit)| ulimit(name, *limit))?;

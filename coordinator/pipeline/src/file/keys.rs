@@ -17,6 +17,7 @@ use serde_json::json;
 use super::nested_keys::{RawMatrix, RawParameter, RawRunGroup};
 use crate::features::builds::RawImage;
 use crate::features::caches::RawCacheDir;
+use crate::features::datasets::RawDataset;
 use crate::features::docker::RawDocker;
 use crate::features::for_each::RawForEach;
 use crate::features::network::RawNetwork;
@@ -137,6 +138,8 @@ pub(crate) struct RawDefaults {
     pub(crate) sources: Option<Vec<RawSource>>,
     /// Directories that stay on the host between runs.
     pub(crate) caches: Option<Vec<RawCacheDir>>,
+    /// Shared data sets that every step can read.
+    pub(crate) datasets: Option<Vec<Either<String, RawDataset>>>,
     /// Secrets of every step.
     pub(crate) secrets: Option<Vec<Either<String, RawSecret>>>,
     /// Containers beside every step. Each step gets its own.
@@ -216,6 +219,9 @@ pub(crate) struct RawStep {
     pub(crate) push: Option<RawPush>,
     /// Directories that stay on the host between runs and are not included in snapshots.
     pub(crate) caches: Option<Vec<RawCacheDir>>,
+    /// Shared data sets that the step can read, by the names that the operator has given them. The step runs only on a
+    /// host that has them.
+    pub(crate) datasets: Option<Vec<Either<String, RawDataset>>>,
     /// Whether the image's own entrypoint runs, with `command` as its arguments; `false` by default.
     pub(crate) entrypoint: Option<bool>,
     /// Runs the step once for each combination of these values. Each key has a list, a template that evaluates to a

@@ -4,7 +4,7 @@
 use longshore_protocol::features::{Features, Shape};
 
 use super::resolver::Resolver;
-use crate::features::{caches, docker, outputs, pull, reports, secrets, services, shape};
+use crate::features::{caches, datasets, docker, outputs, pull, reports, secrets, services, shape};
 use crate::file::keys::RawStep;
 use crate::matrix::Values;
 use crate::reader::Reader as _;
@@ -16,8 +16,8 @@ impl Resolver<'_> {
     pub(super) fn features(&mut self, step: &RawStep, node: &Node, shape: Shape, values: &Values) -> Option<Features> {
         let defaults = &self.raw.defaults;
         let named = self.builds;
-        let [of_secrets, of_services, of_caches] =
-            ["secrets", "services", "caches"].map(|key| self.own_or_default(node, key));
+        let [of_secrets, of_services, of_caches, of_datasets] =
+            ["secrets", "services", "caches", "datasets"].map(|key| self.own_or_default(node, key));
         let (disk, of) = match &step.resources.disk {
             Some(own) => (Some(own), Some(node)),
             None => (defaults.resources.disk.as_ref(), self.root.get("defaults")),
@@ -33,7 +33,12 @@ impl Resolver<'_> {
         let caches = caches::read(self, either(step.caches.as_ref(), defaults.caches.as_ref()), of_caches, values)?;
         let shape = Shape { caches, sudo: step.sudo.or(defaults.sudo).unwrap_or_default(), ..shape };
         self.check(shape::check(&shape), of_caches)?;
+        let datasets = either(step.datasets.as_ref(), defaults.datasets.as_ref());
+        let shape = Shape { datasets: datasets::read(self, datasets, of_datasets, values)?, ..shape };
+        self.check(shape::check(&shape), of_datasets)?;
         let secrets = secrets?;
+        let files = secrets.iter().filter_map(|secret| secret.file.as_deref());
+        self.check(datasets::check_writable(&shape, "the secret's file", files), of_secrets)?;
         self.check(secrets::check_names(&secrets), of_secrets)?;
         self.check(secrets::check_outside(&secrets, &shape.caches), of_secrets)?;
         let entrypoint = step.entrypoint.unwrap_or_default();

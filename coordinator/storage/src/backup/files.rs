@@ -106,11 +106,6 @@ pub(super) fn remove_others(dir: &Path, kept: &BTreeSet<PathBuf>) -> io::Result<
     Ok(())
 }
 
-/// Flushes all pending writes of the file system that contains `dir`.
-pub(super) fn sync(dir: &Path) -> io::Result<()> {
-    Ok(rustix::fs::syncfs(File::open(dir)?)?)
-}
-
 fn copy(from: &Path, to: &Path, name: &Path) -> io::Result<()> {
     let (draft, place) = draft_of(to, name)?;
     let hash = name.strip_prefix(HELD).ok().and_then(Path::to_str);

@@ -128,7 +128,7 @@ async fn write_backup(from: &Place, to: &Path) -> Result<Copied, BackupError> {
         store.close().await;
     }
     let (copied, names) = files::save(from, &to.join(BLOB_DIR)).await?;
-    files::sync(to)?;
+    crate::flush::file_system(to)?;
     dump.files = copied.files;
     Manifest { layout: LAYOUT, database: Some(dump), source }.write(to)?;
     files::remove_others(&to.join(BLOB_DIR), &names)?;

@@ -98,7 +98,7 @@ async fn restore_backup(from: &Path, to: &Place, options: RestoreOptions) -> Res
     let current = current(to, options).await?;
     fs::DirBuilder::new().recursive(true).mode(0o700).create(&to.dir).map_err(at(&to.dir))?;
     let copied = files::restore(&from.join(BLOB_DIR), to).await?;
-    files::sync(&to.dir)?;
+    crate::flush::file_system(&to.dir)?;
 
     // Use the current credentials only if the current database is the one that was backed up. A coordinator that was
     // started on an empty directory has a new database, without the old tokens.
@@ -186,7 +186,7 @@ async fn restore_sqlite(
         unless_missing(fs::rename(dir.join(format!("{SQLITE_FILE}{end}")), dir.join(format!("{aside}{end}"))))?;
     }
     fs::rename(&new, &place)?;
-    files::sync(dir)?;
+    crate::flush::file_system(dir)?;
     Ok((contents, replaced))
 }
 

@@ -147,7 +147,7 @@ pub(crate) fn link_all(from: &Path, to: &Path) -> io::Result<()> {
             draft.persist(place)?;
         }
     }
-    Ok(rustix::fs::syncfs(File::open(to)?)?)
+    crate::flush::file_system(to)
 }
 
 /// Removes a blob unless it was renewed after `before_ms`. The marker files that give tenants access to the blob are

@@ -47,6 +47,7 @@ def batch(
     cache: bool = False,
     env: Mapping[str, str] | None = None,
     secrets: Sequence[str] = (),
+    datasets: Sequence[str] | Mapping[str, str] = (),
     outputs: Sequence[str] = (),
     workdir: str | None = None,
     user: str | None = None,
@@ -80,6 +81,7 @@ def batch(
         prepare: A shell script that runs once. Each row starts from its files.
         key: The field that identifies a row. The default is the row's number, from 1.
         repeat: How many times each row runs.
+        datasets: Shared data sets to mount: their names, for `/data/NAME`, or a dict from names to paths.
         timeout: The time limit for one row, in seconds, as a `timedelta`, or as a text such as `"10m"`.
         network: `"internet"`, `"bridge"`, or a list of the hosts that may be reached. By default there is none.
         coordinator: The default is `$LONGSHORE_COORDINATOR`, the fleet of `longshore login`, or `longshore up`.
@@ -107,6 +109,11 @@ def batch(
         env={variable: _text(f"env[{variable!r}]", value) for variable, value in (env or {}).items()},
         shared={
             "secrets": _texts("secrets", secrets),
+            "datasets": (
+                [{"name": name, "path": path} for name, path in datasets.items()]
+                if isinstance(datasets, Mapping)
+                else _texts("datasets", datasets)
+            ),
             "workdir": workdir,
             "user": user,
             "network": network if isinstance(network, str | None) else {"allow": _texts("network", network)},

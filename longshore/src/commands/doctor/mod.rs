@@ -2,6 +2,7 @@
 
 mod check;
 mod disk;
+#[cfg(has_worker)]
 mod docker;
 mod repositories;
 mod services;
@@ -9,6 +10,8 @@ mod services;
 use std::fmt::Write as _;
 
 use self::check::{Check, CheckState};
+#[cfg(has_worker)]
+use self::docker::check as engine_checks;
 use crate::cli::{DoctorArgs, Output};
 use crate::failure::{EXIT_INFRA, Failure};
 use crate::render::style::{Colour, Style};
@@ -16,7 +19,7 @@ use crate::render::{json, screen};
 
 pub(super) async fn run(args: &DoctorArgs, output: Output) -> Result<u8, Failure> {
     let (docker, rabbitmq, postgres, coordinator, repositories) = tokio::join!(
-        docker::check(args.docker.as_deref()),
+        engine_checks(args.docker.as_deref()),
         services::rabbitmq(args.amqp.as_deref()),
         services::postgres(args.database.as_deref()),
         services::coordinator(&args.remote),
@@ -33,6 +36,11 @@ pub(super) async fn run(args: &DoctorArgs, output: Output) -> Result<u8, Failure
     screen::print(text.as_bytes())?;
     let has_problem = checks.iter().any(|check| check.state == CheckState::Problem);
     Ok(if has_problem { EXIT_INFRA } else { 0 })
+}
+
+#[cfg(not(has_worker))]
+fn engine_checks(_address: Option<&str>) -> impl Future<Output = Vec<Check>> {
+    std::future::ready(vec![Check::new("Docker", CheckState::NotChecked, "this program was built without a worker")])
 }
 
 fn page(checks: &[Check], style: Style) -> String {

@@ -1,7 +1,8 @@
 //! The connection to one Docker Engine.
 //!
 //! 1. [`endpoint`] finds the Engine that Docker's own client would use, by its [`settings`];
-//! 2. [`version`] agrees on a version of the API, and names it in each request;
+//! 2. [`version`] agrees on a version of the API, and names it in each request, and [`podman`] makes up for what
+//!    Podman lacks;
 //! 3. [`errors`] turns what the client and the Engine say into [`EngineError`]s;
 //! 4. [`boot`] detects a reboot of the Engine's host;
 //! 5. [`mod@local_name`] names the images that have exchanged layers, and [`image_list`] lists images.
@@ -11,6 +12,7 @@ mod endpoint;
 pub(crate) mod errors;
 mod image_list;
 mod local_name;
+mod podman;
 mod settings;
 mod version;
 
@@ -63,6 +65,7 @@ pub(crate) struct Api {
     client: Docker,
     /// The Engine's address, for error messages.
     address: Arc<str>,
+    is_podman: bool,
     /// Cancelled when this process no longer uses the Engine, which ends the background tasks.
     life: CancellationToken,
     /// The id of the worker that uses this connection. It is set when the worker starts.
@@ -85,6 +88,7 @@ impl Api {
         let version = version::agree(&answer, newest, &address)?;
         Ok(Self {
             client: endpoint.client(version)?,
+            is_podman: podman::detect(&answer, &address)?,
             address: address.into(),
             life,
             worker: Arc::default(),
@@ -95,6 +99,20 @@ impl Api {
 
     pub(crate) fn client(&self) -> &Docker {
         &self.client
+    }
+
+    /// Whether Podman serves the API.
+    pub(crate) fn is_podman(&self) -> bool {
+        self.is_podman
+    }
+
+    /// Describes the Engine, with an id that stays the same.
+    pub(crate) async fn info(&self) -> Result<SystemInfo, EngineError> {
+        let mut info = self.limited("info", QUESTION, Box::pin(self.client.info())).await?;
+        if self.is_podman {
+            info.id = Some(Box::pin(self.podman_id()).await?);
+        }
+        Ok(info)
     }
 
     /// Whether the Engine has a local address, so that the file paths in its responses might exist on this host.
@@ -108,7 +126,7 @@ impl Api {
     pub(crate) async fn data_root(&self) -> Result<Option<&DataRoot>, EngineError> {
         let root = match self.data_root.get() {
             Some(known) => known.as_ref(),
-            None => self.note_data_root(&self.limited("info", QUESTION, Box::pin(self.client.info())).await?),
+            None => self.note_data_root(&self.info().await?),
         };
         Ok(if root.is_some() && Box::pin(self.sees_data_root()).await? != Some(false) { root } else { None })
     }

@@ -13,9 +13,6 @@ const OLDEST: ClientVersion = ClientVersion { major_version: 1, minor_version: 4
 /// The API version of Docker 23.
 const DOCKER_23: ClientVersion = ClientVersion { major_version: 1, minor_version: 42 };
 
-/// The component name that identifies Podman in the response to a version request.
-const PODMAN: &str = "Podman Engine";
-
 /// Changes a client so that it can only ask for the Engine's version, by a path without an API version. An older Engine
 /// would refuse the client's. bollard's own negotiation does not return the answer, which [`agree`] needs.
 pub(super) fn asking(client: Docker) -> Docker {
@@ -34,7 +31,7 @@ impl Api {
     /// Whether the Engine can hang for good when two containers leave one network at the same moment. Docker 20.10
     /// takes two locks in opposite orders in that case (moby/moby#46661), even on the network `none`.
     pub(crate) fn may_deadlock_on_parallel_exits(&self) -> bool {
-        self.client().client_version() < DOCKER_23
+        !self.is_podman && self.client().client_version() < DOCKER_23
     }
 }
 
@@ -42,14 +39,6 @@ impl Api {
 /// with an explanation, so that it does not make a step fail later.
 pub(super) fn agree(answer: &SystemVersion, newest: ClientVersion, shown: &str) -> Result<ClientVersion, EngineError> {
     let unusable = |reason: String| EngineError::Unusable { reason };
-    let podman = answer.components.iter().flatten().find(|component| component.name == PODMAN);
-    if let Some(podman) = podman {
-        return Err(unusable(format!(
-            "Podman {} answers at {shown}, and Podman is not supported: it has another id each time it is asked, so \
-             nothing could be found on it again",
-            podman.version
-        )));
-    }
     let said = answer.api_version.as_deref().unwrap_or_default();
     let numbers = said.split_once('.').and_then(|(major, minor)| Some((major.parse().ok()?, minor.parse().ok()?)));
     let Some((major_version, minor_version)) = numbers else {

@@ -1,10 +1,12 @@
-//! A container's *shape*: the settings that cannot change after its creation, such as its caches, tmpfs mounts and
-//! ulimits.
+//! A container's *shape*: the settings that cannot change after its creation, such as its caches, data sets, tmpfs
+//! mounts and ulimits.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use bollard::models::{ChangeType, HostConfig, Mount, MountType, MountVolumeOptions, ResourcesUlimits};
+use bollard::models::{
+    ChangeType, HostConfig, Mount, MountBindOptions, MountType, MountVolumeOptions, ResourcesUlimits,
+};
 use longshore_engine::{ContainerName, EngineError, HostCache};
 use longshore_protocol::features::Shape;
 
@@ -13,7 +15,7 @@ use crate::api::Api;
 /// The timeout for listing a container's changes, for which the Engine compares all of its files with the image.
 const CHANGES: Duration = Duration::from_mins(2);
 
-/// Adds a shape (caches, tmpfs mounts and ulimits) to a container's configuration. The Engine makes the volumes that
+/// Adds a shape (its mounts and ulimits) to a container's configuration. The Engine makes the volumes that
 /// are missing.
 pub(crate) fn with_shape(host: HostConfig, shape: &Shape, tenant: &str) -> HostConfig {
     if shape.is_empty() {
@@ -28,6 +30,11 @@ pub(crate) fn with_shape(host: HostConfig, shape: &Shape, tenant: &str) -> HostC
         volume_options: Some(MountVolumeOptions { no_copy: Some(true), ..Default::default() }),
         ..Default::default()
     });
+    let datasets = shape.datasets.iter().filter_map(|dataset| {
+        // Leave out the mounts below the directory, which would stay writable before Docker 25.
+        let bind_options = Some(MountBindOptions { non_recursive: Some(true), ..Default::default() });
+        Some(Mount { bind_options, ..read_only_bind(&dataset.source.as_ref()?.dir, &dataset.path) })
+    });
     let tmpfs = shape.tmpfs.iter().map(|(path, bytes)| {
         // The Engine's default is `noexec`, but builds run what they write.
         let exec = if shape.noexec.contains(path) { "noexec" } else { "exec" };
@@ -39,7 +46,7 @@ pub(crate) fn with_shape(host: HostConfig, shape: &Shape, tenant: &str) -> HostC
         hard: Some(*limit),
     });
     HostConfig {
-        mounts: Some(caches.collect()),
+        mounts: Some(caches.chain(datasets).collect()),
         tmpfs: Some(tmpfs.collect()),
         ulimits: Some(ulimits.collect()),
         shm_size: shape.shm_bytes.map(|bytes| i64::try_from(bytes).unwrap_or(i64::MAX)),
@@ -67,7 +74,7 @@ pub(crate) fn has_cache_at(host: Option<&HostConfig>, path: &str) -> bool {
     })
 }
 
-/// The paths of a container's caches and tmpfs mounts, without the leading `/`.
+/// The paths of a container's caches, data sets and tmpfs mounts, without the leading `/`.
 pub(crate) fn mount_points(shape: &Shape) -> impl Iterator<Item = &Path> {
     shape.mount_points().map(|path| Path::new(path.trim_start_matches('/')))
 }

@@ -5,13 +5,13 @@ use longshore_engine::{EngineError, EngineInfo, ExecMode, Host, WorkerSetup};
 use longshore_protocol::{EngineId, WorkerId};
 
 use super::unenforced;
-use crate::api::{QUESTION, identity_of};
+use crate::api::identity_of;
 use crate::{DockerEngine, recovery, setup, traces};
 
 impl Host for DockerEngine {
     async fn info(&self) -> Result<EngineInfo, EngineError> {
         let client = self.parts.api.client();
-        let info = self.parts.api.limited("info", QUESTION, client.info()).await?;
+        let info = self.parts.api.info().await?;
         self.parts.api.note_data_root(&info);
         self.parts.storage.note(&info);
         self.parts.identity.get_or_init(|| identity_of(&info));
@@ -22,11 +22,12 @@ impl Host for DockerEngine {
         };
         let gvisor_by_default = info.default_runtime.clone().filter(is_gvisor);
         self.parts.supervisors.note_engine(&info, gvisor_by_default.is_some());
+        let product = if self.parts.api.is_podman() { "Podman " } else { "" };
         Ok(EngineInfo {
             unenforced: unenforced::of(&info, || std::fs::read_to_string("/proc/meminfo").unwrap_or_default()),
             gvisor_by_default,
             id: EngineId::from(info.id.unwrap_or_default()),
-            version: info.server_version.unwrap_or_default(),
+            version: format!("{product}{}", info.server_version.unwrap_or_default()),
             api_version: format!("{}.{}", version.major_version, version.minor_version),
             storage_driver: info.driver.unwrap_or_default(),
             data_root: info.docker_root_dir.unwrap_or_default(),

@@ -16,7 +16,7 @@ use super::reference::{Reference, is_image_id};
 use super::repair::Repairs;
 use super::verify::Verification;
 use super::{hash, layered};
-use crate::api::{Api, QUESTION, uses_containerd_store};
+use crate::api::{Api, uses_containerd_store};
 
 /// A pull in progress. All callers that ask for the image meanwhile share its result, even an error.
 type Pull = Shared<BoxFuture<'static, Result<Image, EngineError>>>;
@@ -84,7 +84,7 @@ impl Images {
     pub(crate) async fn is_from_registry(&self, text: &str) -> Result<bool, EngineError> {
         let digest = self.find(text).await?.and_then(|found| found.digest);
         let (Some(digest), Ok(reference)) = (digest, Reference::parse(text)) else { return Ok(false) };
-        if !uses_containerd_store(&self.api.limited("info", QUESTION, self.api.client().info()).await?) {
+        if !uses_containerd_store(&self.api.info().await?) {
             return Ok(true);
         }
         match self.registry_digest(&format!("{}@{digest}", reference.name())).await {

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use super::saved;
 use super::sync::sync_by_engine;
 use super::unstarted::{read_tar, with_unstarted};
-use crate::api::{Api, QUESTION, errors, uses_containerd_store};
+use crate::api::{Api, errors, uses_containerd_store};
 use crate::notes::{Note, Topic};
 
 /// How long containerd keeps the layers of a pull or load that never ended.
@@ -56,7 +56,7 @@ async fn are_orphans_gone(api: &Api) -> Result<bool, EngineError> {
     notes.retain(|note| matches!(note.topic, Topic::Orphans { .. }));
     for note in notes {
         let is_expired = Duration::from_millis(wall_ms().saturating_sub(note.at_ms)) > LEASE;
-        if !is_expired || !uses_containerd_store(&api.limited("info", QUESTION, api.client().info()).await?) {
+        if !is_expired || !uses_containerd_store(&api.info().await?) {
             return Ok(false);
         }
         // Sync through a temporary container, because removing a container makes containerd collect its garbage.

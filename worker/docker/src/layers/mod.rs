@@ -5,6 +5,7 @@
 //! 3. [`mod@load`] streams an archive into a [`request`] of `docker load`, which [`next_load`] may have opened;
 //! 4. [`tar`] reads a layer that is packed from a directory.
 
+mod disks;
 mod load;
 mod next_load;
 mod overlay;

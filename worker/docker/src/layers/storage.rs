@@ -2,6 +2,7 @@
 //! allows.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bollard::models::SystemInfo;
@@ -11,8 +12,9 @@ use longshore_protocol::process::blocking;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
+use super::disks::Disks;
 use super::overlay::Overlay;
-use crate::api::{Api, QUESTION, errors, uses_containerd_store};
+use crate::api::{Api, errors, uses_containerd_store};
 use crate::images::{Images, saved};
 
 /// How long the Engine's storage layout is cached. The layout changes only when the Engine restarts with other
@@ -22,6 +24,7 @@ const LAYOUT_FOR: Duration = Duration::from_mins(1);
 /// An Engine's image store.
 pub(crate) struct Storage {
     api: Api,
+    disks: Arc<Disks>,
     layout: Mutex<Option<(Instant, Layout)>>,
 }
 
@@ -36,7 +39,7 @@ struct Layout {
 
 impl Storage {
     pub(crate) fn new(api: Api) -> Self {
-        Self { api, layout: Mutex::default() }
+        Self { api, disks: Arc::default(), layout: Mutex::default() }
     }
 
     pub(crate) async fn read(
@@ -121,8 +124,9 @@ impl Storage {
     }
 
     pub(crate) async fn disk_usage(&self) -> Result<Option<DiskUsage>, EngineError> {
-        let root = self.layout(Route::Quick).await?.root;
-        Ok(blocking(move || DiskUsage::of(&root?)).await)
+        let Layout { root, needs_whole: has_containerd_store, .. } = self.layout(Route::Quick).await?;
+        let disks = Arc::clone(&self.disks);
+        Ok(blocking(move || disks.usage(&root?, has_containerd_store)).await)
     }
 
     async fn layout(&self, route: Route) -> Result<Layout, EngineError> {
@@ -133,7 +137,7 @@ impl Storage {
         if let Some((_, layout)) = known.as_ref().filter(|(asked, _)| asked.elapsed() < LAYOUT_FOR) {
             return Ok(layout.clone());
         }
-        let info = self.api.limited("info", QUESTION, self.api.client().info()).await?;
+        let info = self.api.info().await?;
         Ok(known.insert((Instant::now(), self.layout_of(&info))).1.clone())
     }
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use longshore_engine::EngineError;
 
 use super::orphans;
-use crate::api::{Api, QUESTION, uses_containerd_store};
+use crate::api::{Api, uses_containerd_store};
 use crate::images::{discard, sync_by_engine};
 use crate::notes::{Note, Topic};
 use crate::parts::Parts;
@@ -70,7 +70,7 @@ fn orphans_since(note: &Note) -> Option<u64> {
 
 /// Tries to remove the layers that belong to no image. Returns whether they are gone.
 async fn remove_orphans(parts: &Parts, since_ms: u64, scratch: &Path) -> Result<bool, EngineError> {
-    let info = parts.api.limited("info", QUESTION, parts.api.client().info()).await?;
+    let info = parts.api.info().await?;
     if uses_containerd_store(&info) {
         return Ok(false);
     }

@@ -215,6 +215,13 @@ impl DiskUsage {
         })
     }
 
+    /// Of this disk and another, the one that is closer to being full.
+    #[must_use]
+    pub fn or_fuller(self, other: Self) -> Self {
+        let rank = |disk: Self| (disk.is_nearly_full(), (0..=100).rfind(|percent| disk.reaches(*percent)));
+        if rank(other) > rank(self) { other } else { self }
+    }
+
     /// Whether at least this percentage of the bytes or of the inodes is in use.
     pub fn reaches(self, percent: u8) -> bool {
         let reaches = |used, total| total > 0 && !is_below(used, percent, total);

@@ -7,6 +7,7 @@
 
 pub(crate) mod builds;
 mod caches;
+mod datasets;
 pub(crate) mod inputs;
 pub(super) mod limits;
 pub(super) mod members;
@@ -47,6 +48,7 @@ pub(super) async fn before_workspace<E: Engine>(context: &Context<E>, task: &mut
     let prepare = async {
         caches::note_use(context, &task.job);
         support::check_host(context, &task.job.spec.features).await?;
+        datasets::check(context, task).await?;
         secrets::receive(task, InfraStage::Prepare).await?;
         services::find_images(context, task).await
     };
@@ -144,6 +146,9 @@ pub(super) async fn after_command<E: Engine>(
     }
     if hands_out {
         end = Box::pin(values::wait_for_room(context, task, end)).await;
+    }
+    if !task.job.spec.features.shape.datasets.is_empty() {
+        end = Box::pin(datasets::unless_changed(context, task, end)).await;
     }
     sudo::explain_failure(task).await;
     network::explain_failure(task, &end.outcome).await;

@@ -8,7 +8,6 @@ use longshore_protocol::policy::StartImage;
 use longshore_protocol::{DEFAULT_TENANT, InfraStage, SnapshotId};
 
 use crate::limits;
-use crate::remote::pass::Pass;
 use crate::state::context::Context;
 use crate::step::task::End;
 
@@ -53,8 +52,8 @@ pub(crate) async fn refusal<E: Engine>(
     image: Option<&str>,
 ) -> Option<String> {
     let breach = || {
-        let rules = context.blobs.store.pass.as_ref().and_then(Pass::rules)?;
-        rules.breaches(tenant, step, image.map_or(StartImage::None, StartImage::Named)).into_iter().next()
+        let image = image.map_or(StartImage::None, StartImage::Named);
+        context.blobs.store.pass.as_ref()?.breaches(tenant, step, image).into_iter().next()
     };
     if breach().is_some() {
         // Fetch the pool's rules again before refusing, because they might have changed.

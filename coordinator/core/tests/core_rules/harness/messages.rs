@@ -60,6 +60,7 @@ pub(crate) fn hello(engine: &str, slots: u32, records: Vec<AttemptRecord>) -> He
         version: "0".to_owned(),
         host: "h".to_owned(),
         orphan_secs: None,
+        datasets: [].into(),
         pull: None,
         records,
         transfers: false,

@@ -122,6 +122,7 @@ impl SimulatedFleet {
             version: "0".to_owned(),
             host: "h".to_owned(),
             orphan_secs: None,
+            datasets: [].into(),
             pull: None,
             records: Vec::new(),
             transfers: false,

@@ -151,6 +151,7 @@ impl TestCore {
             capacity: Capacity::default(),
             key: None,
             needs_room: Vec::new(),
+            datasets: [].into(),
             images: Vec::new(),
             inventory: None,
             needs_secrets: Vec::new(),

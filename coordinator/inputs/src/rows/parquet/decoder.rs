@@ -72,7 +72,12 @@ fn limit_resources(file_bytes: u64) -> io::Result<()> {
     let seconds = CPU_SECONDS_BASE + (file_bytes >> 20);
     for (resource, wanted) in [(Resource::Data, memory), (Resource::Cpu, seconds), (Resource::Core, 0)] {
         let inherited = getrlimit(resource);
-        setrlimit(resource, Rlimit { current: Some(wanted.min(inherited.current.unwrap_or(u64::MAX))), ..inherited })?;
+        let current = Some(wanted.min(inherited.current.unwrap_or(u64::MAX)));
+        match setrlimit(resource, Rlimit { current, ..inherited }) {
+            // macOS refuses a limit below the address space that its loader has already reserved.
+            Err(_) if resource == Resource::Data && !cfg!(target_os = "linux") => {}
+            set => set?,
+        }
     }
     // If memory runs out before the decoder reaches its limit, the kernel should kill this process. Errors are ignored,
     // because some sandboxes lack `oom_score_adj`.

@@ -53,7 +53,8 @@ pub(super) fn read(file: impl Read, room: Room<'_>, writer: &mut Writer<'_>) -> 
     room.append(file, &mut copy)?;
     let mut messages = room.new_file()?;
     // Use `/proc/self/exe`, because that path stays valid when an upgrade replaces the program's file.
-    let mut command = Command::new("/proc/self/exe");
+    let program = if cfg!(target_os = "linux") { Ok("/proc/self/exe".into()) } else { std::env::current_exe() };
+    let mut command = Command::new(program.map_err(RowsError::Read)?);
     command.arg(DECODER_ARGUMENT).env_clear().stdin(copy).stdout(Stdio::piped());
     let mut decoder =
         command.stderr(messages.try_clone().map_err(RowsError::Write)?).spawn().map_err(RowsError::Read)?;

@@ -11,7 +11,7 @@ use std::sync::OnceLock;
 
 use longshore_engine::scratch::CHUNK_BYTES;
 use longshore_engine::{ContainerName, Engine, EngineError};
-use longshore_protocol::features::CacheDir;
+use longshore_protocol::features::Shape;
 use longshore_protocol::job::Source;
 use longshore_protocol::sources::{Kind, Manifest, Name};
 use tokio::io::{AsyncWriteExt as _, BufReader, DuplexStream, duplex};
@@ -19,7 +19,7 @@ use tokio::io::{AsyncWriteExt as _, BufReader, DuplexStream, duplex};
 use super::{read, unprepared};
 use crate::blobs::{Blobs, PIPE_BYTES};
 use crate::files::filter::{Choice, END_MARK, filter};
-use crate::files::hide::{caches_below, hide};
+use crate::files::hide::{hide, mounts_below};
 use crate::files::pipe::feeding;
 use crate::state::context::Context;
 use crate::step::task::End;
@@ -29,8 +29,8 @@ use crate::step::task::End;
 pub(super) struct Destination<'a> {
     pub(super) container: &'a ContainerName,
     pub(super) user: Option<&'a str>,
-    /// The cache directories that are mounted in the container.
-    pub(super) caches: &'a [CacheDir],
+    /// What is mounted in the container.
+    pub(super) shape: &'a Shape,
 }
 
 /// Decides what to do with an entry, given its name in the source. `None` copies all entries.
@@ -64,14 +64,14 @@ impl<'a> Layers<'a> {
     }
 
     /// Writes the newest version of each selected file into the container. Returns the first file that was skipped
-    /// because a cache is mounted at its path.
+    /// because a cache or a data set is mounted at its path.
     pub(super) async fn inject<E: Engine>(
         &self,
         context: &Context<E>,
         to: Destination<'_>,
         choose: Chooser<'_>,
     ) -> Result<Option<PathBuf>, End> {
-        let hidden = caches_below(&self.source.target, to.caches);
+        let hidden = mounts_below(&self.source.target, to.shape.host_mount_points());
         let inject = |tar| context.engine.inject(to.container, to.user, &self.source.target, tar);
         // Report the first error, not the last. The store deletes a damaged blob, so retries would only say that the
         // blob is missing.

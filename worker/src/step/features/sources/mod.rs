@@ -42,7 +42,7 @@ pub(super) async fn inject_all<E: Engine>(
     spec: &StepSpec,
     staged: Option<Staged>,
 ) -> Result<Vec<String>, End> {
-    let to = Destination { container, user: spec.user.as_deref(), caches: &spec.features.shape.caches };
+    let to = Destination { container, user: spec.user.as_deref(), shape: &spec.features.shape };
     let mut updated = BTreeSet::new();
     let mut withheld = None;
     let mut mtime = 0;

@@ -184,7 +184,7 @@ async fn make<E: Engine>(
     let form = policy::staged_form(&task.job);
     let volumes = container::create(context, scratch).await.map_err(End::unprepared)?.volumes;
     context.engine.expect_snapshot(&scratch.name);
-    let to = Destination { container: &scratch.name, user: spec.user.as_deref(), caches: &[] };
+    let to = Destination { container: &scratch.name, user: spec.user.as_deref(), shape: &Shape::default() };
     let write = async {
         let Content::Base { source, deleted, .. } = content else {
             return update::apply(context, to, &spec.features.tracked_sources.clone().unwrap_or_default()).await;

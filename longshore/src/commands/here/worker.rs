@@ -25,7 +25,7 @@ const NAME: &str = "longshore worker";
 /// How many heartbeats a worker sends per lease period. Five can be lost before the lease expires (P7).
 const HEARTBEATS_PER_LEASE: u32 = 6;
 
-pub(super) async fn run(args: WorkerArgs) -> Result<u8, Failure> {
+pub(crate) async fn run(args: WorkerArgs) -> Result<u8, Failure> {
     let metrics = metrics::install(longshore_worker::METRICS, longshore_worker::BUCKETS)?;
     daemon::allow_more_open_files();
     let hurry = CancellationToken::new();

@@ -23,7 +23,7 @@ use crate::signals::{Interrupts, catch};
 /// These would lead Docker's clients past `DOCKER_HOST`, or make them speak TLS to it.
 const OVERRIDING: [&str; 4] = ["DOCKER_CONTEXT", "DOCKER_TLS", "DOCKER_TLS_VERIFY", "DOCKER_CERT_PATH"];
 
-pub(super) async fn run(args: DockerApiArgs, output: Output) -> Result<u8, Failure> {
+pub(crate) async fn run(args: DockerApiArgs, output: Output) -> Result<u8, Failure> {
     let client = runs::fleet(&args.remote)?;
     // A wrong address or token fails now, and not in the middle of an evaluation.
     client.sandboxes().await?;

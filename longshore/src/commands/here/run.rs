@@ -15,15 +15,15 @@ use crate::render::screen;
 use crate::signals::Interrupts;
 use crate::state_dir::StateDir;
 
-pub(super) async fn run(args: RunArgs, output: Output) -> Result<u8, Failure> {
+pub(crate) async fn run(args: RunArgs, output: Output) -> Result<u8, Failure> {
     let run = RunId::new();
     let Read { pipeline, dir, .. } = pipeline_file::read(&args.pipeline, Some(run), args.name.as_deref())?;
     let pipeline = Pipeline { no_cache: args.no_cache, ..pipeline };
-    here(run, pipeline, &dir, &args.here, output).await
+    run_pipeline(run, pipeline, &dir, &args.here, output).await
 }
 
 /// Runs a pipeline whose sources are relative to `dir`, and returns the exit code.
-pub(super) async fn here(
+pub(crate) async fn run_pipeline(
     run: RunId,
     pipeline: Pipeline,
     dir: &Path,

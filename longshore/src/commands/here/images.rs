@@ -14,7 +14,7 @@ use crate::render::{json, screen};
 use crate::runs;
 use crate::signals::Interrupts;
 
-pub(super) async fn run(args: ImagesArgs, output: Output) -> Result<u8, Failure> {
+pub(crate) async fn run(args: ImagesArgs, output: Output) -> Result<u8, Failure> {
     let ImagesCommand::Pull { file, parallel, pool } = args.command;
     let images = read(&file)?;
     let client = runs::fleet(&args.remote)?;

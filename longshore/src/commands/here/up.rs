@@ -10,7 +10,7 @@ use crate::failure::Failure;
 use crate::render::{json, screen};
 use crate::state_dir::{Login, StateDir};
 
-pub(super) async fn run(args: UpArgs, output: Output) -> Result<u8, Failure> {
+pub(crate) async fn run(args: UpArgs, output: Output) -> Result<u8, Failure> {
     daemon::allow_more_open_files();
     let hurry = CancellationToken::new();
     let shutdown = daemon::shutdown_on_signals(Some(hurry.clone()))?;
