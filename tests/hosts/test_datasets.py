@@ -19,14 +19,13 @@ def offer(folder):
 
 
 def start_fleet(user, *copies, slots=2):
-    """Starts a worker for each copy, or a worker without data for `None`. Returns their ids."""
+    """Starts a worker for each copy, or a worker without data for `None`."""
     user.env["LONGSHORE_TOKEN"] = ADMIN
     user.coordinator()
     for number, copy in enumerate(copies, 1):
         flags = ["--docker", services.engine(number), "--slots", slots, "--host-name", f"host-{number}"]
         user.worker(ADMIN, *flags, *(offer(copy) if copy else []))
     until("all workers have joined", lambda: len(user.json("workers")) == len(copies))
-    return [it["worker"] for it in sorted(user.json("workers"), key=lambda it: it["host"])]
 
 
 def seen(ended):
@@ -136,24 +135,24 @@ def test_rows_read_a_large_data_set_on_the_hosts_that_have_it(user):
         for copy in copies:
             with (copy / f"shard-{shard}").open("wb") as file:
                 file.writelines([block] * 100)
-    ids = start_fleet(user, *copies, None)
-    script = 'test $(dd if=/data/words/shard-$((N % 50)) bs=1 skip=$((N * 99991)) count=1 | od -An -tu1) = $((N % 50))\n'
+    start_fleet(user, *copies, None)
+    script = "S=$((N % 50)); test $(dd if=/data/words/shard-$S bs=1 skip=$((N * 99991)) count=1 | od -An -tu1) = $S\n"
     script += 'if touch /data/words/new; then exit 1; fi; echo word=$(cat /data/words/word) >>"$LONGSHORE_OUTPUT"'
 
     def summary():
         results = batch(user, 1000, script)
         assert Counter(it["verdict"] for it in results) == {"passed": 1000}
-        ran_on = Counter(it["worker"] for it in results if not it["cached"])
+        ran_on = Counter(it["host"] for it in results if not it["cached"])
         print(ran_on)
         return {it["values"]["word"] for it in results}, set(ran_on)
 
     free = shutil.disk_usage(user.home).free
-    assert summary() == ({"one"}, set(ids[:2]))
+    assert summary() == ({"one"}, {"host-1", "host-2"})
     assert free - shutil.disk_usage(user.home).free < 2_000_000_000, "the data has been copied"
     assert summary() == ({"one"}, set())
     # The copies now differ. Whichever of them the run pins, it must not mix them, or use the earlier results.
     for copy, word in zip(copies, ("two", "three"), strict=True):
         (copy / "word").write_text(word)
-    assert summary() in [({"two"}, {ids[0]}), ({"three"}, {ids[1]})]
+    assert summary() in [({"two"}, {"host-1"}), ({"three"}, {"host-2"})]
     for copy in copies:
         shutil.rmtree(copy)

@@ -285,6 +285,7 @@ impl Pipeline {
     /// Whether the pipeline uses a feature that a coordinator of 0.4.0 would misread.
     pub fn is_beyond_fourth_release(&self) -> bool {
         !self.secrets().all(SecretUse::is_stored)
+            || self.steps.iter().any(|step| !step.spec.features.shape.datasets.is_empty())
     }
 
     /// The secrets of all steps.

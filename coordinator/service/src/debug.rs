@@ -84,6 +84,8 @@ fn candidates(lineage: &Lineage, workers: &[WorkerView], snapshots: &[SnapshotVi
     });
     let needs = needs.with_if(needs_updates, Capability::SourceUpdates);
     let able = workers.iter().filter(|view| view.pool == step.spec.pool && view.capabilities.covers(needs));
+    let datasets = || lineage.nearest_first().flat_map(|past| &past.spec.features.shape.datasets);
+    let able = able.filter(|view| datasets().all(|mount| view.datasets.contains(&mount.name)));
     let serving = able.filter(|view| !view.draining && !view.disk_full);
     let mut serving: Vec<WorkerId> = serving.map(|view| view.worker.clone()).collect();
     serving.sort_by_cached_key(rank);

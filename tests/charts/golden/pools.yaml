@@ -215,6 +215,8 @@ spec:
         - --host-memory=60GiB
         - --host-cpus=7.5
         - --gpus=0,1
+        - --dataset=imagenet=/mnt/shared/imagenet
+        - --dataset=llama=/mnt/models/llama
         - --drain=3575
         - --metrics=0.0.0.0:9464
         env:
@@ -290,6 +292,14 @@ spec:
           mountPath: /var/lib/longshore
         - name: tmp
           mountPath: /tmp
+        - name: dataset-0
+          mountPath: /mnt/models/llama
+          readOnly: true
+          mountPropagation: HostToContainer
+        - name: dataset-1
+          mountPath: /mnt/shared/imagenet
+          readOnly: true
+          mountPropagation: HostToContainer
         - name: data-root
           mountPath: /var/lib/docker
           readOnly: true
@@ -309,6 +319,14 @@ spec:
           type: DirectoryOrCreate
       - name: tmp
         emptyDir: {}
+      - name: dataset-0
+        hostPath:
+          path: /mnt/models/llama
+          type: Directory
+      - name: dataset-1
+        hostPath:
+          path: /mnt/shared/imagenet
+          type: Directory
       - name: data-root
         hostPath:
           path: /var/lib/docker

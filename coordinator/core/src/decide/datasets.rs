@@ -14,7 +14,7 @@ use super::placement::Placement;
 use super::{Core, Decision};
 use crate::fleet::Scan;
 use crate::journal::{Entry, Millis};
-use crate::schedule::{Abilities, DatasetMatch, Lane, OfferedDatasets, WantedDatasets};
+use crate::schedule::{Abilities, DatasetMatch, Lane, OfferedDatasets, WantedDatasets, WorkerSlots};
 use crate::state::{DatasetKey, Run};
 use crate::view::WaitsFor;
 use crate::why::words;
@@ -38,12 +38,30 @@ impl Run {
         Abilities { capabilities, datasets: self.wanted_datasets(index) }
     }
 
+    /// Returns a test of whether a worker could ever run a step, apart from the step's data sets.
+    fn fits(&self, index: usize) -> impl Fn(&WorkerSlots) -> bool + use<> {
+        let (needs, gpus) = (self.pipeline.needs, self.planned(index).spec.features.shape.gpus);
+        move |slots| slots.capabilities.covers(needs) && slots.capacity.gpus >= gpus
+    }
+
     fn wanted_datasets(&self, index: usize) -> WantedDatasets {
         self.dataset_names(index).map(|name| (name.clone(), self.dataset_version(index, name).cloned())).collect()
     }
 }
 
 impl Core {
+    /// The best match for a step's data sets. For a step with GPUs, only the workers that have those count.
+    fn dataset_match(&self, run: &Run, index: usize) -> DatasetMatch {
+        let (spec, wanted) = (&run.planned(index).spec, run.wanted_datasets(index));
+        let of_pool = self.slots.dataset_match(&spec.pool, &wanted);
+        if wanted.is_empty() || spec.features.shape.gpus == 0 {
+            return of_pool;
+        }
+        let fits = run.fits(index);
+        let fitting = self.slots.transferring(&spec.pool).filter(|(_, slots)| fits(slots));
+        fitting.map(|(_, slots)| slots.datasets.compare(&wanted)).max().unwrap_or(of_pool)
+    }
+
     /// Whether a step cannot go on, because one of its data sets is not pinned. Asks a worker, if none was asked yet.
     /// Fails the step if no worker can read the data set.
     pub(super) fn waits_for_datasets(&mut self, id: RunId, index: usize, now: Millis, out: &mut Decision) -> bool {
@@ -51,15 +69,16 @@ impl Core {
         let Some(name) = run.unpinned_datasets(index).next().cloned() else { return false };
         let pool = run.planned(index).spec.pool.clone();
         let wanted = run.wanted_datasets(index);
-        if self.slots.dataset_match(&pool, &wanted) != DatasetMatch::Equal {
+        if self.dataset_match(run, index) != DatasetMatch::Equal {
             return false; // the placement decides whether the step waits or fails
         }
+        let fits = run.fits(index);
         let question = self.dataset_users.entry(id).or_default().entry((pool.clone(), name.clone())).or_default();
         if question.asked.is_none() {
             // Always prefer the same worker, so that cache keys do not depend on which host is free.
             let able = self.slots.transferring(&pool).filter(|(_, slots)| slots.datasets.covers(&wanted));
             let untried = able.filter(|(worker, _)| !question.failed.contains_key(*worker));
-            let Some((worker, _)) = untried.min_by_key(|(_, slots)| slots.slots == 0) else {
+            let Some((worker, _)) = untried.min_by_key(|(_, slots)| (!fits(slots), slots.slots == 0)) else {
                 let reasons = question.failed.first_key_value().map(|(worker, why)| format!(": on {worker}, {why}"));
                 let reason = format!("no worker can read the data set {name}{}", reasons.unwrap_or_default());
                 self.fail_undispatched(id, index, reason.into(), now, out);
@@ -79,7 +98,7 @@ impl Core {
         let pool = &run.planned(index).spec.pool;
         let wanted = run.wanted_datasets(index);
         let names = || words::datasets(wanted.keys());
-        Some(match self.slots.dataset_match(pool, &wanted) {
+        Some(match self.dataset_match(run, index) {
             DatasetMatch::Equal => return None,
             DatasetMatch::Missing if !self.config.may_grow && self.slots.of_pool(pool).workers > 0 => {
                 Placement::Impossible(
@@ -102,7 +121,7 @@ impl Core {
     pub(crate) fn awaited_datasets(&self, run: &Run, index: usize) -> Option<WaitsFor> {
         let pool = &run.planned(index).spec.pool;
         let wanted = run.wanted_datasets(index);
-        let found = self.slots.dataset_match(pool, &wanted);
+        let found = self.dataset_match(run, index);
         (found != DatasetMatch::Equal || run.unpinned_datasets(index).next().is_some()).then(|| WaitsFor::Datasets {
             pool: pool.clone(),
             names: wanted.into_keys().collect(),
@@ -153,13 +172,18 @@ impl Core {
         }
     }
 
-    /// Stops sending steps that need a particular version to a worker, until it has scanned its copy again.
+    /// Stops sending steps that need a particular version to a worker, until it has scanned its copy again. The same
+    /// goes for the workers that had the same version: they may share its disk, and an idle one would notice nothing.
     pub(super) fn on_dataset_changed(&mut self, worker: &WorkerId, dataset: &DatasetName, out: &mut Decision) {
-        if matches!(self.fleet.status(worker).scans.get(dataset), Some(Scan::Done(_))) {
+        let Some(Scan::Done(before)) = self.fleet.status(worker).scans.get(dataset) else { return };
+        let before = Some(before.clone());
+        let pool = &self.state.workers[worker].hello.pool;
+        let alike = self.workers_with(pool, |offered| offered.0.get(dataset) == Some(&before));
+        for worker in alike.iter().chain([worker]) {
             self.fleet.status(worker).scans.remove(dataset);
             self.update_slots(worker);
-            self.scan_unknown_copies(out);
         }
+        self.scan_unknown_copies(out);
     }
 
     /// Has the workers scan again whose last scans differ from a retried run's pins. The operator may have restored

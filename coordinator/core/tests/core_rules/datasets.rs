@@ -136,6 +136,31 @@ fn p39_a_run_fails_if_its_version_is_gone_and_a_retry_looks_again() {
 }
 
 #[test]
+fn p39_a_change_makes_all_hosts_with_that_version_scan() {
+    let mut core = fleet();
+    let run = submit(&mut core, CACHED);
+    let job = found(&mut core, "b", run, "one").first_job();
+    found(&mut core, "c", run, "one");
+    assert_eq!(asked(&core.event("b", Event::DatasetChanged { dataset: name() })), ["b", "c"]);
+    core.run("b", &claim_of(&job), engine_failure());
+    for host in ["b", "c"] {
+        found(&mut core, host, run, "two");
+    }
+    assert_eq!(wait_for_outcome(&mut core, run), Some(RunOutcome::Infra));
+}
+
+#[test]
+fn p39_a_step_with_gpus_gets_its_version_from_a_host_that_has_them() {
+    let mut core = fleet();
+    let capacity = Capacity { gpus: 1, ..Capacity::default() };
+    let capabilities = Capabilities::of_this_version();
+    core.join_saying("d", Hello { capabilities, capacity, datasets: [name()].into(), ..hello("d", 1, Vec::new()) });
+    let (run, _) = core.submit_file("steps:\n- {name: s, cache: true, datasets: [d], resources: {gpus: 1}}");
+    assert_eq!(asked(&core.resolve("a", run, Some(image()))), ["d"]);
+    assert_eq!(found(&mut core, "d", run, "one").queues(), [own_queue("d")]);
+}
+
+#[test]
 fn p39_another_host_is_asked_if_the_first_cannot_read_its_copy() {
     let mut core = fleet();
     let run = submit(&mut core, CACHED);
