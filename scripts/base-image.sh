@@ -67,6 +67,8 @@ import() {
     local -a flags=()
     shift 2
     for change; do flags+=(--change "$change"); done
+    # Podman would take a short name for that of any image whose name ends with it.
+    [[ $tag =~ ^[^/]*[.:][^/]*/ ]] || tag=docker.io/$tag
     docker_cli import "${flags[@]}" "$tar" "$tag" >/dev/null
 }
 

@@ -10,7 +10,7 @@ use reqwest::Client;
 use tempfile::TempDir;
 
 use crate::builder::FleetBuilder;
-use crate::engine::{containers, docker};
+use crate::engine::{belongs_to_worker, containers, docker};
 use crate::postgres::Database;
 use crate::process::{Process, as_ordinary_user};
 use crate::proxy::Proxy;
@@ -193,7 +193,9 @@ impl Fleet {
     pub fn remove_containers_of(&self, name: &str, worker: &WorkerId) {
         let engine = self.engine_of(name);
         // The Engine is removing the mounter, which has ended with its worker.
-        let all = containers(engine, &format!("longshore.{worker}."));
+        let mut all = containers(engine, &format!("longshore.{worker}."));
+        // Podman keeps a container while another one has joined its network.
+        all.sort_by_key(|name| belongs_to_worker(name));
         for container in all.into_iter().filter(|name| *name != format!("longshore.{worker}.mount")) {
             docker(engine, &["rm", "--force", "--volumes", &container]);
         }

@@ -81,6 +81,9 @@ podman_start() {
     local n=$1
     mkdir -p "$data/docker-$n"
     cat >"$data/podman-$n.conf" <<END
+[containers]
+# Builds would ask for a million open files, which not every machine grants.
+default_ulimits = ["nofile=$(ulimit -Hn):$(ulimit -Hn)", "nproc=32768:32768"]
 [engine]
 cgroup_manager = "cgroupfs"
 events_logger = "file"

@@ -101,6 +101,9 @@ impl DockerEngine {
     /// Tries whether containers can get roots of the worker's own, which resets and fast snapshots need. The error
     /// says why not. Call this after [`Host::begin`](longshore_engine::Host::begin).
     pub async fn try_roots(&self) -> Result<(), String> {
+        if self.parts.api.is_podman() {
+            return Err("Podman writes files of its own into each container's layer".to_owned());
+        }
         // The trial creates the store. A listing must first see that an earlier one is gone, and untag its images.
         Box::pin(self.parts.snapshots.inventory()).await.map_err(|error| error.to_string())?;
         Box::pin(self.parts.supervisors.try_reset()).await

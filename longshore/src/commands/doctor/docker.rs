@@ -43,7 +43,9 @@ fn storage_driver(info: &EngineInfo) -> Check {
     let driver = &info.storage_driver;
     let known = match driver.as_str() {
         "overlay2" => Some("overlay2: a commit reads only what the step has written"),
-        "overlay" => Some("overlay, of Podman: snapshots that are ordinary images move between hosts by `podman save`"),
+        "overlay" if info.version.starts_with("Podman") => {
+            Some("overlay, of Podman: snapshots that are ordinary images move between hosts by `podman save`")
+        }
         // Only the containerd store has a driver of this name.
         "overlayfs" => Some(
             "overlayfs, of the containerd image store: a commit compares whole trees, so it takes longer on a large image, \

@@ -32,6 +32,8 @@ pub(crate) fn refused(operation: &'static str, status: u16, reason: String) -> E
         EngineError::DiskFull { reason }
     } else if status >= 500 && reason.contains("containerd.sock") && reason.contains("transport") {
         EngineError::Unreachable { address: "the socket of its containerd".to_owned(), reason }
+    } else if reason.ends_with("that name is already in use") {
+        EngineError::Refused { operation, status: 409, reason } // Podman says 500
     } else {
         EngineError::Refused { operation, status, reason }
     }
@@ -126,7 +128,10 @@ pub(crate) fn lacks_layer(error: &EngineError) -> bool {
 pub(super) fn is_being_removed(error: &EngineError) -> bool {
     match error {
         // Engine 20.10 returns this error for one in a hundred inspections right after an `untag` event.
-        EngineError::Refused { status: 500, reason, .. } => reason.ends_with("layer does not exist"),
+        // Podman's words are the second.
+        EngineError::Refused { status: 500, reason, .. } => {
+            reason.ends_with("layer does not exist") || reason.contains(" not known")
+        }
         // While an image is being removed, the containerd store describes it with `"RootFS": {}`, which the client
         // cannot parse.
         EngineError::Refused { status: 502, reason, .. } => reason.contains("missing field `Type`"),

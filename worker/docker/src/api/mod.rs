@@ -23,10 +23,12 @@ use std::time::Duration;
 
 use bollard::Docker;
 use bollard::errors::Error as ClientError;
-use bollard::models::{ContainerInspectResponse, ContainerSummary, ImageInspect, SystemInfo, Volume};
+use bollard::models::{
+    ContainerInspectResponse, ContainerSummary, ImageDeleteResponseItem, ImageInspect, SystemInfo, Volume,
+};
 use bollard::query_parameters::{
-    InspectImageOptions, ListContainersOptionsBuilder, ListVolumesOptionsBuilder, RemoveVolumeOptions,
-    TagImageOptionsBuilder,
+    InspectImageOptions, ListContainersOptionsBuilder, ListVolumesOptionsBuilder, RemoveImageOptionsBuilder,
+    RemoveVolumeOptions, TagImageOptionsBuilder,
 };
 use longshore_engine::EngineError;
 use longshore_protocol::WorkerId;
@@ -208,10 +210,14 @@ impl Api {
 
     /// Inspects the image that has exactly this name.
     pub(crate) async fn inspect_exactly(&self, reference: &str) -> Result<Option<ImageInspect>, EngineError> {
-        match self
-            .limited("inspect image", QUESTION, self.client.inspect_image(reference, None::<InspectImageOptions>))
-            .await
-        {
+        let call = async {
+            let mut image = self.client.inspect_image(&self.exact(reference), None::<InspectImageOptions>).await?;
+            if self.is_podman {
+                Box::pin(self.complete(&mut image)).await?;
+            }
+            Ok(image)
+        };
+        match self.limited("inspect image", QUESTION, call).await {
             Ok(image) => Ok(Some(image)),
             Err(EngineError::Refused { status: 404, .. }) => Ok(None),
             Err(error) if errors::is_being_removed(&error) => Ok(None),
@@ -223,8 +229,25 @@ impl Api {
     pub(crate) async fn tag_image(&self, image: &str, name: &str) -> Result<(), EngineError> {
         let invalid = || errors::refused("tag", 400, format!("the name {name} has no tag"));
         let (repository, tag) = name.rsplit_once(':').ok_or_else(invalid)?;
-        let options = TagImageOptionsBuilder::new().repo(repository).tag(tag).build();
-        self.limited("tag", QUESTION, self.client.tag_image(image, Some(options))).await
+        let options = TagImageOptionsBuilder::new().repo(&self.exact(repository)).tag(tag).build();
+        self.limited("tag", QUESTION, self.client.tag_image(&self.exact(image), Some(options))).await
+    }
+
+    /// Removes a name of an image, and with its last name the image and its unnamed parents. Returns what was untagged
+    /// and deleted, which is nothing if there is no such image.
+    pub(crate) async fn remove_image(
+        &self,
+        reference: &str,
+        force: bool,
+    ) -> Result<Vec<ImageDeleteResponseItem>, EngineError> {
+        // With force, Podman would also remove the containers that use the image.
+        let options = RemoveImageOptionsBuilder::new().force(force && !self.is_podman).build();
+        let reference = self.exact(reference);
+        let call = self.client.remove_image(&reference, Some(options), None);
+        match self.limited("remove image", REMOVE_FILES, call).await {
+            Err(EngineError::Refused { status: 404, .. }) => Ok(Vec::new()),
+            deleted => deleted,
+        }
     }
 
     /// The volumes that have this text in their names.

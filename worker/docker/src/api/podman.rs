@@ -1,9 +1,13 @@
 //! What differs if Podman serves Docker's API (`docs/internals/decisions/engine.md`).
 
-use bollard::models::{SecretSpec, SystemVersion};
+use bollard::models::{HealthConfig, ImageInspect, SecretSpec, SystemVersion};
+use bollard::query_parameters::ExportImageOptions;
+use futures_util::TryStreamExt as _;
 use longshore_engine::EngineError;
+use serde::Deserialize;
 
-use super::{Api, QUESTION, errors};
+use super::{Api, QUESTION, errors, with_path};
+use crate::images::reference::{Reference, is_image_id};
 
 /// The component name that identifies Podman in the response to a version request.
 const COMPONENT: &str = "Podman Engine";
@@ -25,7 +29,51 @@ pub(super) fn detect(answer: &SystemVersion, shown: &str) -> Result<bool, Engine
     Ok(true)
 }
 
+/// Spells the names of an image as Docker does, which leaves out its default registry.
+pub(super) fn shorten(names: &mut [String]) {
+    for name in names {
+        let official = name.strip_prefix("docker.io/library/").filter(|rest| !rest.contains('/'));
+        if let Some(short) = official.or_else(|| name.strip_prefix("docker.io/")) {
+            *name = short.to_owned();
+        }
+    }
+}
+
+/// What only Podman's own API says about an image.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct OwnInspect {
+    healthcheck: Option<HealthConfig>,
+}
+
 impl Api {
+    /// How a request must name an image or a repository, so that it means no other. To Podman, `tool` also means
+    /// `registry.example/anybody/tool` if it has that.
+    pub(crate) fn exact(&self, name: &str) -> String {
+        match Reference::parse(name) {
+            _ if !self.is_podman => name.to_owned(),
+            // Podman fails on a bare id that it does not know.
+            _ if is_image_id(name) => format!("sha256:{}", name.trim_start_matches("sha256:")),
+            Ok(reference) => {
+                let has_version = name.rsplit('/').next().is_some_and(|last| last.contains([':', '@']));
+                if has_version { reference.to_string() } else { reference.name() }
+            }
+            Err(_) => name.to_owned(),
+        }
+    }
+
+    /// Makes Podman's description of an image like Docker's.
+    pub(super) async fn complete(&self, image: &mut ImageInspect) -> Result<(), bollard::errors::Error> {
+        [&mut image.repo_tags, &mut image.repo_digests].into_iter().flatten().for_each(|names| shorten(names));
+        let path = format!("/v{OLDEST}.0.0/libpod/images/{}/json", image.id.as_deref().unwrap_or_default());
+        // bollard has no call for this route, so another call that streams raw bytes is sent there.
+        let client = self.client.clone().with_request_modifier(move |request| with_path(request, &path));
+        let body: Vec<_> = client.export_image("replaced", None::<ExportImageOptions>).try_collect().await?;
+        let own: OwnInspect = serde_json::from_slice(&body.concat())?;
+        image.config.get_or_insert_default().healthcheck = own.healthcheck;
+        Ok(())
+    }
+
     /// An id that lasts as long as Podman's storage. Podman's own differs in every response.
     pub(super) async fn podman_id(&self) -> Result<String, EngineError> {
         if let Some(id) = self.id_of_secret().await? {

@@ -7,6 +7,7 @@
 //! 4. [`progress`] turns `BuildKit`'s reports into lines.
 
 mod context;
+mod instructions;
 mod progress;
 mod request;
 mod trust;
@@ -70,6 +71,11 @@ impl Builds {
         let parents = parents.clone();
         let prepared = blocking(move || Context::read(tar, description, &parents));
         let context = prepared.await.map_err(|error| disk(&error))?;
+        if self.api.is_podman() && context.may_mount_scoped_cache() {
+            let reason = "Podman would share the directory of `RUN --mount=type=cache` with the builds of other \
+                          branches and of pull requests. Remove the mount, or build on a host with Docker";
+            return Err(EngineError::BuildFailed { reason: reason.to_owned() });
+        }
 
         // A failed pull is not fatal yet, because the image might belong to a stage that is not built.
         let mut pull_failed = None;
@@ -92,7 +98,8 @@ impl Builds {
         let (tar, file) = blocking(move || context.finish(trust.as_ref())).await.map_err(|error| disk(&error))?;
         // Pass the proxy variables as build arguments, which `BuildKit` keeps out of the image.
         let args = self.proxies.below(&build.args.clone().into_iter().collect::<Vec<_>>()).into_iter().collect();
-        match request::send(&self.api, request::path(reference, build, &file, &args), tar, progress).await {
+        let path = request::path(&self.api.exact(reference), build, &file, &args);
+        match request::send(&self.api, path, tar, progress).await {
             Ok(()) => {
                 sync_image(&self.api, reference).await?;
                 self.images.ensure(reference).await.map_err(|error| match error {

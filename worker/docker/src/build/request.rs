@@ -31,6 +31,7 @@ pub(super) fn path(reference: &str, build: &Build, file: &str, args: &BTreeMap<S
     let mut url = Url::parse("engine:/build").expect("it is an address");
     url.query_pairs_mut()
         .extend_pairs([("version", "2"), ("t", reference), ("dockerfile", file), ("buildargs", &args)])
+        .append_pair("forcerm", "1") // or Podman keeps the container of an instruction that has failed
         .extend_pairs(build.no_cache.then_some(("nocache", "1")))
         .extend_pairs(build.target.iter().map(|target| ("target", target)));
     format!("{}?{}", url.path(), url.query().unwrap_or_default())
@@ -68,7 +69,10 @@ pub(super) async fn send(api: &Api, path: String, tar: File, lines: &mpsc::Sende
                 });
             }
             let status = message["aux"].as_str().and_then(|status| STANDARD.decode(status).ok());
-            for line in progress.take(&status.unwrap_or_default()) {
+            // Podman builds with Buildah, which reports in text.
+            let text =
+                message["stream"].as_str().filter(|_| api.is_podman()).unwrap_or_default().lines().map(str::to_owned);
+            for line in progress.take(&status.unwrap_or_default()).into_iter().chain(text) {
                 let _ = lines.send(as_written(&line)).await; // the receiver may be gone
             }
         }

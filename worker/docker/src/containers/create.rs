@@ -14,8 +14,8 @@ use longshore_protocol::job::{Network, Resources};
 use longshore_supervisor::network::OWN_ADDRESS;
 use uuid::Uuid;
 
-use super::devices;
 use super::shape::{is_wrong_shape, with_shape};
+use super::{devices, podman};
 use crate::api::{Api, ProxyEnvironment};
 
 /// The timeout for creating a container. The Engine makes a layer's directories, which takes long on a slow disk.
@@ -42,6 +42,10 @@ static LACKS_PIDS: AtomicBool = AtomicBool::new(false);
 
 /// Creates a container.
 pub(crate) async fn create(api: &Api, name: &str, body: ContainerCreateBody) -> Result<(), EngineError> {
+    let mut body = ContainerCreateBody { image: body.image.map(|image| api.exact(&image)), ..body };
+    if api.is_podman() {
+        Box::pin(podman::adapt(api, &mut body)).await?;
+    }
     let options = CreateContainerOptionsBuilder::new().name(name).build();
     let call = api.client().create_container(Some(options), body);
     let created = api.limited("create", CREATE, call).await?;

@@ -4,6 +4,7 @@ mod create;
 mod devices;
 mod ipv6;
 mod layer;
+pub(crate) mod podman;
 mod shape;
 mod start;
 mod stop;

@@ -3,7 +3,7 @@
 //! If the working directory does not exist, the Engine creates it with root as the owner. The directory must belong to
 //! the step's user, as it does when a supervisor creates it.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bollard::models::ImageConfig;
@@ -11,7 +11,8 @@ use bollard::query_parameters::UploadToContainerOptionsBuilder;
 use bytes::Bytes;
 use longshore_engine::{ContainerName, ContainerSpec, EngineError};
 
-use super::{owner, rewrite};
+use super::directories::Found;
+use super::{owner, rewrite, uploads};
 use crate::api::{Api, ProxyEnvironment};
 use crate::containers::{self, Ipv6};
 
@@ -31,7 +32,7 @@ pub(crate) async fn create(
     let created = containers::create(api, spec.name.as_str(), body).await;
     created.map_err(|error| containers::create_error(error, spec))?;
     let Some(user) = user_of_directories(spec, image) else { return Ok(()) };
-    let given = give_new_directories(api, spec, &user).await;
+    let given = give_new_directories(api, spec, image, &user).await;
     if given.is_err()
         && let Err(error) = containers::remove(api, spec.name.as_str()).await
     {
@@ -43,13 +44,32 @@ pub(crate) async fn create(
 /// The user that must own the working directory and the caches: `None` if the user is root, or if there are no such
 /// directories.
 fn user_of_directories(spec: &ContainerSpec, image: Option<&ImageConfig>) -> Option<String> {
-    let workdir = spec.command.workdir.as_ref().filter(|dir| !dir.is_empty()).or_else(|| image?.working_dir.as_ref());
-    let has_any = workdir.is_some_and(|dir| !matches!(dir.as_str(), "" | "/")) || !spec.shape.caches.is_empty();
+    let has_any = workdir(spec, image).is_some() || !spec.shape.caches.is_empty();
     containers::unprivileged_user(spec, image).filter(|_| has_any).map(str::to_owned)
 }
 
+/// The working directory without its leading slash, unless it is the root.
+fn workdir<'a>(spec: &'a ContainerSpec, image: Option<&'a ImageConfig>) -> Option<&'a Path> {
+    let dir = spec.command.workdir.as_ref().filter(|dir| !dir.is_empty()).or_else(|| image?.working_dir.as_ref())?;
+    Some(dir.trim_start_matches('/')).filter(|dir| !dir.is_empty()).map(Path::new)
+}
+
 /// Makes `user` the owner of the directories that the Engine created in a new container.
-async fn give_new_directories(api: &Api, spec: &ContainerSpec, user: &str) -> Result<(), EngineError> {
+async fn give_new_directories(
+    api: &Api,
+    spec: &ContainerSpec,
+    image: Option<&ImageConfig>,
+    user: &str,
+) -> Result<(), EngineError> {
+    // Podman creates the working directory only at the start, and gives its parents to root.
+    let mut missing = Vec::new();
+    for dir in workdir(spec, image).filter(|_| api.is_podman()).into_iter().flat_map(Path::ancestors) {
+        if dir.as_os_str().is_empty() || uploads::look_up(api, &spec.name, dir).await? != Found::Nothing {
+            break;
+        }
+        missing.insert(0, dir.to_owned());
+    }
+    give(api, &spec.name, &missing, user).await?;
     // Give the cache directories to the step's user. This also makes the Engine create their parent directories.
     let caches = spec.shape.caches.iter().map(|cache| PathBuf::from(cache.path.trim_start_matches('/')));
     give(api, &spec.name, &caches.collect::<Vec<_>>(), user).await?;

@@ -74,6 +74,10 @@ async fn read(api: &Api, container: &ContainerName, path: &str) -> Result<String
         Err(EngineError::Refused { status: 404, reason, .. }) if !reason.contains("No such container") => {
             Ok(String::new())
         }
+        // Podman looks up the container's user before it reads any file.
+        Err(EngineError::Refused { reason, .. }) if reason.contains("determining run uid") => {
+            Err(EngineError::CannotStart { reason, exit: None })
+        }
         Err(error) => Err(errors::gone(error, container.as_str())),
     }
 }

@@ -29,6 +29,9 @@ const REST_OF_THE_LOST: Duration = Duration::from_secs(1);
 /// separately, in either order. On a busy machine the OOM notice came up to 0.12 s after the exit.
 const LATE_OOM: Duration = Duration::from_millis(2500);
 
+/// How long Podman may take to record an exit after it has ended the command's output.
+const LATE_EXIT: Duration = Duration::from_secs(3);
+
 pub(crate) async fn start(api: &Api, container: &ContainerName, provided: &Provided) -> Result<Running, EngineError> {
     provided.check_direct()?;
     // Start only a container that has never run, because the Engine would restart a container that has already ended.
@@ -180,6 +183,9 @@ async fn wait(api: &Api, container: &ContainerName) -> Result<u8, EngineError> {
 /// no race, because the Engine holds the container's lock while it ends the output and records the exit (moby
 /// `daemon/monitor.go`).
 async fn runs(api: &Api, container: &ContainerName) -> Result<bool, EngineError> {
+    if api.is_podman() {
+        return tokio::time::timeout(LATE_EXIT, wait(api, container)).await.map_or(Ok(true), |end| end.map(|_| false));
+    }
     Ok(api.inspect(container.as_str()).await?.state.and_then(|state| state.running).unwrap_or(false))
 }
 

@@ -164,7 +164,7 @@ async fn upload(
 }
 
 /// Asks the Engine what kind of file is at a path in the container, without following a symbolic link at that path.
-async fn look_up(api: &Api, container: &ContainerName, path: &Path) -> Result<Found, EngineError> {
+pub(super) async fn look_up(api: &Api, container: &ContainerName, path: &Path) -> Result<Found, EngineError> {
     // The API uses JSON and URLs, which cannot express a path that is not UTF-8. The path counts as missing, and is
     // replaced.
     let Some(name) = path.to_str() else { return Ok(Found::Nothing) };
@@ -175,6 +175,10 @@ async fn look_up(api: &Api, container: &ContainerName, path: &Path) -> Result<Fo
         Err(EngineError::Refused { status: 404, .. }) => return Ok(Found::Nothing),
         Err(error) => return Err(error),
     };
+    // Podman follows the link, and says where it has arrived.
+    if api.is_podman() && Path::new(&stat.link_target) != Path::new("/").join(path) {
+        return Ok(Found::Link(stat.link_target.into()));
+    }
     if stat.file_mode & GO_DIRECTORY != 0 {
         return Ok(Found::Directory);
     }

@@ -2,14 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use bollard::query_parameters::RemoveImageOptions;
 use longshore_engine::layers::Layered;
 use longshore_engine::{EngineError, Entrypoint, HostCache, HostCaches, Image, Images};
 use longshore_protocol::features::Build;
 use tokio::io::AsyncRead;
 use tokio::sync::mpsc;
 
-use crate::api::REMOVE_FILES;
 use crate::api::errors::lacks_layer;
 use crate::{DockerEngine, recovery, stacks};
 
@@ -83,7 +81,6 @@ impl HostCaches for DockerEngine {
 
     async fn remove_host_cache(&self, cache: &HostCache) -> Result<bool, EngineError> {
         let api = &self.parts.api;
-        let client = self.parts.api.client();
         let name = match HostCache::parse_pulled(cache.name()) {
             Some((reference, hash))
                 if self.parts.images.find(reference).await?.is_some_and(|it| it.image.hash == hash) =>
@@ -101,10 +98,7 @@ impl HostCaches for DockerEngine {
                 }
                 // Remove the image by name and without force. If somebody has given the image a second name, the Engine
                 // then removes only our name and keeps the image.
-                HostCache::Image(_) | HostCache::Pulled(_) => {
-                    let call = client.remove_image(name, None::<RemoveImageOptions>, None);
-                    api.limited("remove", REMOVE_FILES, call).await.map(drop)
-                }
+                HostCache::Image(_) | HostCache::Pulled(_) => api.remove_image(name, false).await.map(drop),
             }
         };
         match removal.await {

@@ -15,7 +15,7 @@ const MANIFESTS_BYTES_MAX: usize = 1 << 20;
 /// Whether the Engine has an image, and saves it without its layers.
 pub(super) async fn lacks_blobs(api: &Api, image: &str) -> Result<bool, EngineError> {
     let api = api.clone();
-    let image = image.to_owned();
+    let image = api.exact(image);
     // A task reads the archive to its end, because Engine 26 keeps the blobs of an interrupted save for ever.
     let read = tokio::spawn(async move {
         let mut pieces = pin!(api.client().export_image(&image, None::<ExportImageOptions>));

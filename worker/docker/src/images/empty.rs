@@ -23,7 +23,7 @@ pub(crate) async fn ensure_empty_image(api: &Api) -> Result<(), EngineError> {
         return Ok(());
     }
     let (repository, tag) = EMPTY_IMAGE.split_once(':').expect("INVARIANT: it has a tag");
-    let options = CreateImageOptionsBuilder::new().from_src("-").repo(repository).tag(tag).build();
+    let options = CreateImageOptionsBuilder::new().from_src("-").repo(&api.exact(repository)).tag(tag).build();
     let tar = stream::once(async { Ok::<_, std::io::Error>(Bytes::from_static(&EMPTY_TAR)) });
     let mut progress = api.client().create_image(Some(options), Some(bollard::body_try_stream(tar)), None);
     let importing = async {

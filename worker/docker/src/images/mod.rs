@@ -10,7 +10,7 @@ pub(crate) mod exchanged;
 pub(crate) mod hash;
 pub(crate) mod layered;
 mod pull;
-mod reference;
+pub(crate) mod reference;
 mod repair;
 pub(crate) mod saved;
 mod sync;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bollard::query_parameters::{CreateImageOptionsBuilder, RemoveImageOptions, RemoveImageOptionsBuilder};
+use bollard::query_parameters::CreateImageOptionsBuilder;
 use futures_util::stream::StreamExt;
 use longshore_engine::call_limits::CallLimit;
 use longshore_engine::layers::RegistryAccess;
@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use super::reference::Reference;
 use super::verify::{Verification, verify};
 use super::{authorities, credentials, hash};
-use crate::api::{Api, QUESTION, REMOVE_FILES};
+use crate::api::{Api, QUESTION};
 use crate::notes::{Note, Topic};
 
 /// A pull counts as stuck after this long without progress. The Engine normally reports progress several times a
@@ -125,11 +125,10 @@ impl Puller {
         // Tag the old image first, because the containerd store deletes an image that loses its last name in a pull.
         self.api.tag_image(&before.id.0, &snapshot).await?;
         let pulled = self.pull(reference).await;
-        if self.look_up(reference).await?.is_some_and(|now| now.id == before.id) {
-            let untag = self.api.client().remove_image(&snapshot, None::<RemoveImageOptions>, None);
-            if let Err(error) = self.api.limited("remove", QUESTION, untag).await {
-                tracing::debug!(snapshot, %error, "cannot remove the extra tag of an unchanged image");
-            }
+        if self.look_up(reference).await?.is_some_and(|now| now.id == before.id)
+            && let Err(error) = self.api.remove_image(&snapshot, false).await
+        {
+            tracing::debug!(snapshot, %error, "cannot remove the extra tag of an unchanged image");
         }
         pulled
     }
@@ -179,11 +178,7 @@ impl Puller {
 
 /// Removes a pulled image that may be damaged. If a container uses the image, the image only loses its name.
 pub(crate) async fn discard(api: &Api, reference: &str) -> Result<(), EngineError> {
-    let options = RemoveImageOptionsBuilder::new().force(true).build();
-    match api.limited("remove", REMOVE_FILES, api.client().remove_image(reference, Some(options), None)).await {
-        Err(EngineError::Refused { status: 404, .. }) => Ok(()),
-        answer => answer.map(drop),
-    }
+    api.remove_image(reference, true).await.map(drop)
 }
 
 /// Distinguishes a missing or forbidden image from a failing registry. The Engine forwards the registry's message, but

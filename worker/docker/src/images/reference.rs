@@ -6,7 +6,7 @@ use longshore_protocol::pull::{DEFAULT_REGISTRY, split_registry};
 
 /// A fully qualified image reference. It always has a tag or a digest, so it never stands for all tags of a repository.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Reference {
+pub(crate) struct Reference {
     /// The registry's host, such as `docker.io` or `registry.example:5000`.
     pub(super) registry: String,
     /// The repository, such as `library/alpine`.
@@ -23,7 +23,7 @@ enum Version {
 
 impl Reference {
     /// Parses what a user wrote. The error says what is wrong with it.
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let (named, digest) = match text.split_once('@') {
             Some((named, digest)) => (named, Some(check_digest(digest)?)),
             None => (text, None),
@@ -47,7 +47,7 @@ impl Reference {
     }
 
     /// Registry and repository: `fromImage` in the pull call.
-    pub(super) fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         format!("{}/{}", self.registry, self.repository)
     }
 
@@ -75,7 +75,7 @@ impl fmt::Display for Reference {
 }
 
 /// Whether `text` is an image id, with or without `sha256:`. An image cannot be pulled by its id.
-pub(super) fn is_image_id(text: &str) -> bool {
+pub(crate) fn is_image_id(text: &str) -> bool {
     let hex = text.strip_prefix("sha256:").unwrap_or(text);
     hex.len() == 64 && is_hex(hex)
 }

@@ -26,7 +26,7 @@ const SILENCE: Duration = Duration::from_mins(30);
 pub(crate) async fn layers(api: &Api, image: &str, scratch: &Path) -> Result<Vec<Section>, EngineError> {
     let dir = scratch.to_owned();
     let mut archive = blocking(move || Section::temporary(&dir)).await.map_err(failed)?;
-    let mut pieces = pin!(api.client().export_image(image, None::<ExportImageOptions>));
+    let mut pieces = pin!(api.client().export_image(&api.exact(image), None::<ExportImageOptions>));
     let mut chunk = Vec::new();
     while let Some(piece) = api.limited("save", SILENCE, async { pieces.next().await.transpose() }).await? {
         chunk.extend_from_slice(&piece);

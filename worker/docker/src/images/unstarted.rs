@@ -35,7 +35,7 @@ where
 {
     let name = format!("longshore.{}.sync.{}", api.worker(), Uuid::new_v4().simple());
     let body = ContainerCreateBody {
-        image: Some(image.to_owned()),
+        image: Some(api.exact(image)),
         entrypoint: Some(vec!["never".to_owned()]),
         network_disabled: Some(true),
         host_config: Some(HostConfig { mounts: Some(mounts), ..HostConfig::default() }),

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
 use longshore_engine::EngineError;
-use longshore_engine::layers::{Digest, LayerPiece, Load};
+use longshore_engine::layers::{LayerPiece, Load};
 use longshore_engine::scratch::Section;
 use serde_json::json;
 use tokio::sync::mpsc;
@@ -38,7 +38,8 @@ pub(crate) async fn load(
         // Record that a load is in progress, for recovery after a power cut. This is early enough, because the Engine
         // unpacks no layer before the archive has ended.
         note = Some(Note::open(api, Topic::Load).await?);
-        finish(archive, draft.name(), load.config.clone(), 0..load.layers.len()).await;
+        let omitted = if load.present.copy_from.is_some() { 0 } else { load.present.count };
+        finish(api, archive, draft.name(), load.config.clone(), load.layers.len(), omitted).await;
         Ok(())
     };
     let mut loaded = tokio::try_join!(written, answered(answer)).map(drop);
@@ -69,10 +70,9 @@ pub(crate) async fn load(
 
 /// Creates an image from layers that the Engine already has, without sending them. This fails with the containerd
 /// store.
-pub(crate) async fn load_present(api: &Api, image_name: &str, layers: &[Digest]) -> Result<(), EngineError> {
+pub(crate) async fn load_present(api: &Api, image_name: &str, config: Bytes, layers: usize) -> Result<(), EngineError> {
     let Request { archive, answer } = Request::open(api.clone());
-    let config = json!({"os": "linux", "config": {}, "rootfs": {"type": "layers", "diff_ids": layers}});
-    finish(archive, image_name, config.to_string().into(), 0..layers.len()).await;
+    finish(api, archive, image_name, config, layers, layers).await;
     answered(answer).await
 }
 
@@ -107,8 +107,14 @@ async fn write_layers(
     }
 }
 
-async fn finish(mut archive: Archive, image_name: &str, config: Bytes, layers: impl Iterator<Item = usize>) {
-    let layers: Vec<_> = layers.map(layer_file).collect();
+/// Ends the archive of an image with so many `layers`, of which the lowest are `omitted`.
+async fn finish(api: &Api, mut archive: Archive, image_name: &str, config: Bytes, layers: usize, omitted: usize) {
+    let layers: Vec<_> = (0..layers).map(layer_file).collect();
+    // Podman wants a file for each layer, although it too reads only those that it lacks.
+    for name in layers.iter().take(omitted).filter(|_| api.is_podman()) {
+        archive.begin(name, 0).await;
+    }
+    let image_name = api.exact(image_name);
     archive.file("config.json", config).await;
     archive.finish(&json!([{"Config": "config.json", "RepoTags": [image_name], "Layers": layers}])).await;
 }

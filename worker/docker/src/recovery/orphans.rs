@@ -11,6 +11,7 @@ use bollard::query_parameters::{DownloadFromContainerOptionsBuilder, ListImagesO
 use futures_util::StreamExt as _;
 use longshore_engine::EngineError;
 use longshore_engine::layers::Digest;
+use serde_json::json;
 
 use crate::api::{Api, QUESTION};
 use crate::containers;
@@ -64,7 +65,8 @@ pub(super) async fn remove(parts: &Parts, info: &SystemInfo, since_ms: u64, scra
     for top in tops {
         let Some(layers) = diff_ids(&records, top) else { continue };
         tracing::info!(layer = top, "releasing a layer that no image uses");
-        load_present(api, parts.snapshots.draft().name(), &layers).await?;
+        let config = json!({"os": "linux", "config": {}, "rootfs": {"type": "layers", "diff_ids": layers}});
+        load_present(api, parts.snapshots.draft().name(), config.to_string().into(), layers.len()).await?;
     }
     parts.snapshots.remove_drafts(|worker| worker.as_str() == api.worker()).await
 }

@@ -71,7 +71,7 @@ fn orphans_since(note: &Note) -> Option<u64> {
 /// Tries to remove the layers that belong to no image. Returns whether they are gone.
 async fn remove_orphans(parts: &Parts, since_ms: u64, scratch: &Path) -> Result<bool, EngineError> {
     let info = parts.api.info().await?;
-    if uses_containerd_store(&info) {
+    if uses_containerd_store(&info) || parts.api.is_podman() {
         return Ok(false);
     }
     let removed = Box::pin(orphans::remove(parts, &info, since_ms, scratch)).await;

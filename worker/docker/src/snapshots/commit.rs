@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::draft::Reach;
 use super::remove::Snapshots;
-use super::{check, config, flatten};
+use super::{check, flatten};
 use crate::api::{CONTAINERD_DRIVER, errors};
 use crate::containers::has_own_root;
 use crate::images::exchanged;
@@ -39,24 +39,24 @@ impl Snapshots {
         let parent = self.parent_of(container.as_str(), &inspected).await?;
         let checked = check::check(&self.api, &self.supervisors, container, &inspected).await?;
         let draft = self.draft();
-        let (repository, tag) = draft.repository_and_tag();
 
         let has_exchanged = exchanged::base_of(parent.config.as_ref()).is_some();
         let is_flat = flatten::is_needed(&parent) || has_exchanged && form != SnapshotForm::Fastest;
         let began = Instant::now();
-        let (made, files) = if is_flat {
-            self.commit_flat(container.as_str(), &parent, repository, tag, checked.free).await?
+        let files = if is_flat {
+            self.commit_flat(container.as_str(), &parent, &draft, checked.free).await?
         } else {
             let own = inspected.config.unwrap_or_default();
             let image = parent.config.clone().unwrap_or_default();
             let limit = self.time_limit.of(checked.bytes);
-            let made = config::commit(&self.api, container.as_str(), &own, image, repository, tag, limit).await;
-            (made.map_err(|error| errors::gone(error, container.as_str()))?, checked.bytes)
+            let made = Box::pin(self.commit_as(container.as_str(), &own, image, &draft, limit)).await;
+            made.map_err(|error| errors::gone(error, container.as_str()))?;
+            checked.bytes
         };
         self.time_limit.record(files, began.elapsed());
 
+        let size = self.api.inspect_exactly(draft.name()).await.ok().flatten().and_then(|image| image.size);
         draft.publish(snapshot, if has_exchanged && !is_flat { Reach::ThisEngine } else { Reach::Anywhere }).await?;
-        let size = self.api.inspect_image(&made).await.ok().flatten().and_then(|image| image.size);
         // Count the whole size of a flattened snapshot, because it shares no layer with its parent.
         let shared = if is_flat { Some(0) } else { parent.size };
         let bytes = size.zip(shared).map(|(size, shared)| u64::try_from(size - shared).unwrap_or(0));

@@ -4,32 +4,66 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use bollard::models::{ContainerConfig, ImageConfig};
+use bollard::models::{ContainerConfig, ImageConfig, ImageInspect};
 use bollard::query_parameters::CommitContainerOptionsBuilder;
 use longshore_engine::EngineError;
 
-use crate::api::Api;
+use super::draft::Draft;
+use super::remove::Snapshots;
+use crate::api::{Api, errors};
+use crate::images::layered;
+use crate::layers::load_present;
 
 /// The `PATH` that the Engine gives a process whose image sets none.
 const DEFAULT_PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// Commits a container, and returns the new image's id. `container` is the configuration that the container was created
-/// with, and `image` is the configuration of the container's image.
-pub(super) async fn commit(
+impl Snapshots {
+    /// Commits a container under the name of `draft`. `container` is the configuration that the container was created
+    /// with, and `image` is the configuration of the container's image.
+    pub(super) async fn commit_as(
+        &self,
+        name: &str,
+        container: &ContainerConfig,
+        image: ImageConfig,
+        draft: &Draft<'_>,
+        limit: Duration,
+    ) -> Result<(), EngineError> {
+        let api = &self.api;
+        if !api.is_podman() {
+            return commit(api, name, restored(image, container), draft, limit).await;
+        }
+        // Podman's commit can neither unset a variable nor clear the entrypoint. So only its layers are used, for an
+        // image that is loaded with the right configuration.
+        let layers = self.draft();
+        let emptied = container.env.iter().flatten().map(|entry| format!("{}=", name_of(entry)));
+        commit(api, name, ContainerConfig { env: Some(emptied.collect()), ..Default::default() }, &layers, limit)
+            .await?;
+        let made = api.inspect_exactly(layers.name()).await?;
+        let made = made.and_then(|made| layered::describe(ImageInspect { config: Some(image), ..made }));
+        let made = made.ok_or_else(|| errors::refused("commit", 500, format!("the image of {name} is gone")))?;
+        load_present(api, draft.name(), made.config, made.layers.len()).await?;
+        layers.remove().await;
+        Ok(())
+    }
+}
+
+async fn commit(
     api: &Api,
     name: &str,
-    container: &ContainerConfig,
-    image: ImageConfig,
-    repository: &str,
-    tag: &str,
+    config: ContainerConfig,
+    draft: &Draft<'_>,
     limit: Duration,
-) -> Result<String, EngineError> {
-    let options = CommitContainerOptionsBuilder::new().container(name).repo(repository).tag(tag);
+) -> Result<(), EngineError> {
+    let (repository, tag) = draft.repository_and_tag();
+    let options = CommitContainerOptionsBuilder::new().container(name).repo(&api.exact(repository)).tag(tag);
     // Do not pause the container, because no process is writing in it. The idle supervisor uses only its binary and its
     // socket, which are in a mount. Pausing would cost 10 ms, and keep the supervisor from responding.
-    let options = options.pause(false).build();
-    let call = api.client().commit_container(options, restored(image, container));
-    api.limited("commit", limit, call).await.map(|made| made.id)
+    let call = api.client().commit_container(options.pause(false).build(), config);
+    api.limited("commit", limit, call).await.map(drop)
+}
+
+fn name_of(variable: &str) -> String {
+    variable.split('=').next().unwrap_or_default().to_owned()
 }
 
 /// Builds the configuration to send with a commit, so that the new image has the same settings as the original image.
@@ -65,7 +99,6 @@ fn restored(image: ImageConfig, container: &ContainerConfig) -> ContainerConfig 
 /// Engine from copying the step's value into the image. When a container of the image starts, such a variable is not
 /// set.
 fn environment(image: Vec<String>, container: &[String]) -> Vec<String> {
-    let name_of = |entry: &str| entry.split('=').next().unwrap_or_default().to_owned();
     let known: HashSet<String> = image.iter().map(|entry| name_of(entry)).collect();
     let added = container.iter().map(|entry| name_of(entry)).filter(|name| !known.contains(name));
     // Set `PATH` to the default instead of unsetting it, because the next step would otherwise have no `PATH` at all.

@@ -22,10 +22,10 @@ use longshore_protocol::process::blocking;
 use longshore_protocol::{SnapshotId, WorkerId};
 use parking_lot::Mutex;
 
-use super::draft::Reach;
+use super::draft::{Draft, Reach};
 use super::remove::Snapshots;
 use super::sieve::{Entry, Sieve, SieveError};
-use super::{config, time_limit};
+use super::time_limit;
 use crate::api::{Api, QUESTION, errors};
 use crate::containers::{self, layer_of, names_of};
 use crate::images::{exchanged, with_unstarted};
@@ -44,17 +44,16 @@ pub(crate) fn is_needed(image: &ImageInspect) -> bool {
 }
 
 impl Snapshots {
-    /// Commits a container as one layer, and returns the image's id and the size of its files. `free` is the free disk
+    /// Commits a container as one layer, and returns the size of its files. `free` is the free disk
     /// space that the supervisor has seen. After an error, [`remove_unfinished`](Self::remove_unfinished) finds what is
     /// left.
     pub(super) async fn commit_flat(
         &self,
         container: &str,
         image: &ImageInspect,
-        repository: &str,
-        tag: &str,
+        draft: &Draft<'_>,
         free: Option<u64>,
-    ) -> Result<(String, Option<u64>), EngineError> {
+    ) -> Result<Option<u64>, EngineError> {
         let names = Names::of(container);
         tracing::info!(%container, "flattening");
         // First remove anything that an earlier try to flatten has left under these names.
@@ -66,7 +65,7 @@ impl Snapshots {
             names.create(&self.api).await?;
             let own = self.api.inspect(&names.container).await?.config.unwrap_or_default();
             let image = exchanged::unmarked(image.config.clone().unwrap_or_default());
-            Ok((config::commit(&self.api, &names.container, &own, image, repository, tag, limit).await?, bytes))
+            Box::pin(self.commit_as(&names.container, &own, image, draft, limit)).await.map(|()| bytes)
         };
         let made = made.await;
         if let Err(error) = self.remove_names(&names).await {
@@ -82,8 +81,7 @@ impl Snapshots {
         let flatten = |api: Api, container: String| async move {
             let image = snapshots.parent_of(&container, &api.inspect(&container).await?).await?;
             let draft = snapshots.draft();
-            let (repository, tag) = draft.repository_and_tag();
-            Box::pin(snapshots.commit_flat(&container, &image, repository, tag, None)).await?;
+            Box::pin(snapshots.commit_flat(&container, &image, &draft, None)).await?;
             draft.publish(&snapshot, Reach::Anywhere).await
         };
         with_unstarted(&self.api, image, Vec::new(), flatten).await?;
@@ -140,7 +138,7 @@ impl Names {
     /// requires one.
     async fn create(&self, api: &Api) -> Result<(), EngineError> {
         let body = ContainerCreateBody {
-            image: Some(self.image()),
+            image: Some(api.exact(&self.image())),
             entrypoint: Some(vec!["never".to_owned()]),
             ..ContainerCreateBody::default()
         };
@@ -227,7 +225,7 @@ async fn import(
 ) -> Result<(), EngineError> {
     let broken = Arc::new(Mutex::new(None));
     let tree = export(api, container, created, Arc::clone(&broken));
-    let options = CreateImageOptionsBuilder::new().from_src("-").repo(&names.repository).tag(&names.tag);
+    let options = CreateImageOptionsBuilder::new().from_src("-").repo(&api.exact(&names.repository)).tag(&names.tag);
     let options = options.platform(&platform(image)).build();
     let mut progress = api.client().create_image(Some(options), Some(bollard::body_try_stream(tree)), None);
     let importing = async {

@@ -19,11 +19,12 @@ use tokio::sync::mpsc;
 
 use super::remove::Snapshots;
 use crate::api::{Api, errors, ordinary_name};
+use crate::images::reference::is_image_id;
 use crate::supervised::STORE_VOLUME;
 
-/// The Docker events that change an image's names. A commit that names its image produces a `tag` event. The last one
-/// shows that another worker has created the store.
-const ACTIONS: [&str; 5] = ["tag", "untag", "delete", "load", "create"];
+/// The Docker events that change an image's names. A commit that names its image produces a `tag` event, and `remove` is
+/// Podman's `delete`. The last one shows that another worker has created the store.
+const ACTIONS: [&str; 6] = ["tag", "untag", "delete", "remove", "load", "create"];
 
 /// How often the store is asked what other workers have changed. They report it in their own heartbeats meanwhile.
 const STORE_EVERY: Duration = Duration::from_millis(500);
@@ -97,7 +98,9 @@ fn changed(api: &Api, events: Option<Vec<Result<EventMessage, ClientError>>>) ->
     let ids = events.ok_or_else(|| api.lost("its event stream ended"))?.into_iter().filter_map(|event| match event {
         Ok(event) => {
             let is_image = event.typ != Some(EventMessageTypeEnum::VOLUME);
-            event.actor.and_then(|actor| actor.id).filter(|id| is_image || id == STORE_VOLUME).map(Ok)
+            let id = event.actor.and_then(|actor| actor.id).filter(|id| is_image || id == STORE_VOLUME)?;
+            // Podman leaves out the algorithm.
+            Some(Ok(if is_image_id(&id) && !id.contains(':') { format!("sha256:{id}") } else { id }))
         }
         Err(error) => Some(Err(api.error("events", error))),
     });

@@ -5,8 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bollard::models::ImageDeleteResponseItem;
-use bollard::query_parameters::RemoveImageOptionsBuilder;
 use longshore_engine::locks::Locks;
 use longshore_engine::{ContainerName, EngineError};
 use longshore_protocol::SnapshotId;
@@ -17,9 +15,6 @@ use tokio::time::Instant;
 use super::time_limit::TimeLimit;
 use crate::api::{Api, errors, local_name};
 use crate::supervised::Supervisors;
-
-/// The timeout for removing an image, which includes deleting its layers from the disk.
-const REMOVE: Duration = Duration::from_mins(2);
 
 /// The repository to which a removed snapshot is renamed while a container still uses it. Only
 /// [`Snapshots::remove_unused`] looks for images in this repository.
@@ -189,7 +184,7 @@ impl Snapshots {
         if image.repo_tags.is_some_and(|tags| !tags.is_empty()) {
             return Ok(());
         }
-        match self.delete(image_id).await {
+        match self.api.remove_image(image_id, false).await {
             Err(EngineError::Refused { status: 409, .. }) => self.name_removed(image_id).await, // in use
             deleted => deleted.map(drop),
         }
@@ -198,24 +193,13 @@ impl Snapshots {
     /// Untags an image. If that was the image's last name, the image and its unnamed parents are deleted. Also succeeds
     /// if there is no such image.
     pub(crate) async fn remove_image(&self, name: &str) -> Result<(), EngineError> {
-        let deleted = self.delete(name).await?;
+        let deleted = self.api.remove_image(name, false).await?;
         // Delete the image again by its id. If another image was derived from it, the containerd store reports it as
         // deleted but keeps it forever. Deleting it is safe, because the derived image has all of its layers. In other
         // stores the image is already gone.
         match deleted.into_iter().find_map(|item| item.deleted) {
             Some(id) => self.remove_if_unnamed(&id).await,
             None => Ok(()),
-        }
-    }
-
-    /// Deletes an image reference. Returns the Engine's list of untagged and deleted items, which is empty if there is
-    /// no such image.
-    async fn delete(&self, reference: &str) -> Result<Vec<ImageDeleteResponseItem>, EngineError> {
-        let options = RemoveImageOptionsBuilder::new().force(false).noprune(false).build();
-        let call = self.api.client().remove_image(reference, Some(options), None);
-        match self.api.limited("remove image", REMOVE, call).await {
-            Err(EngineError::Refused { status: 404, .. }) => Ok(Vec::new()),
-            deleted => deleted,
         }
     }
 }

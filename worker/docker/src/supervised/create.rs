@@ -23,7 +23,7 @@ use super::link::{self, Identity, Opening};
 use super::runtime;
 use super::start::{Begun, MOUNTED_AT};
 use super::supervisors::{ImageDefaults, Supervised, Supervisors};
-use crate::containers::{self, layer_of};
+use crate::containers::{self, layer_of, podman};
 use crate::images::{EMPTY_IMAGE, ensure_empty_image};
 
 /// The supervisor's OOM score. The supervisor raises the score of everything that it starts, so the kernel kills the
@@ -89,6 +89,10 @@ impl Supervisors {
         blocking(move || files.make_dir(&of_name)).await.map_err(|error| disk(name, &error))?;
         let dir = begun.files.dir(name).display().to_string();
         add_supervisor(&mut body, &image, self.lowers_oom_score(), dir, begun.duty.orphan);
+        if self.api.is_podman() {
+            let written = podman::write_network_files(&begun.files.dir(name), &mut body).await;
+            written.map_err(|error| disk(name, &error))?;
+        }
         let mut probes = [].as_slice();
         if let (Some(runtime), Some(host)) = (self.runtime(), &mut body.host_config) {
             probes = runtime::apply(host, runtime, &begun.files.empty_dir(), &image.volumes);

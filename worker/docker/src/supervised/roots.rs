@@ -92,7 +92,7 @@ impl Supervisors {
         let is_paused = !has_worked && failed_at.is_some_and(|at| at.elapsed() < PAUSE);
         if self.duty().is_none_or(|duty| !duty.switches_roots) {
             Err(ContainerUse::Disabled)
-        } else if is_unfit || is_paused || self.mounter.helper.has_failed() {
+        } else if is_unfit || self.api.is_podman() || is_paused || self.mounter.helper.has_failed() {
             Err(ContainerUse::NoLayers)
         } else {
             Ok(())
@@ -101,7 +101,7 @@ impl Supervisors {
 
     /// Whether it is known that the mounter cannot serve this worker.
     pub(super) fn is_hopeless(&self) -> bool {
-        self.roots.state.lock().is_unfit || self.is_direct()
+        self.roots.state.lock().is_unfit || self.api.is_podman() || self.is_direct()
     }
 
     /// Spares an Engine the trial, which would cost each local run a container, if its containers have a user namespace

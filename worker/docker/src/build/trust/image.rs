@@ -35,7 +35,7 @@ pub(super) async fn ensure(api: &Api, wrapper: TrustWrapper) -> Result<String, E
     let reference = format!("{REPOSITORY}:{tag}");
     let _importing = IMPORTING.lock().await;
     if api.inspect_image(&reference).await?.is_none() {
-        let options = CreateImageOptionsBuilder::new().from_src("-").repo(REPOSITORY).tag(tag).build();
+        let options = CreateImageOptionsBuilder::new().from_src("-").repo(&api.exact(REPOSITORY)).tag(tag).build();
         let body = bollard::body_try_stream(stream::once(async { Ok::<_, io::Error>(Bytes::from(tar)) }));
         let progress = api.client().create_image(Some(options), Some(body), None);
         api.limited("import", QUESTION, progress.try_collect::<Vec<_>>()).await?;

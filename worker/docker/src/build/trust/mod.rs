@@ -1,10 +1,9 @@
 //! Gives the operator's CA certificates to each `RUN` of a build, and keeps them out of the built image.
 //!
 //! A small [`image`] holds the certificates and the [`TrustWrapper`]. [`rewrite`] makes each `RUN` among the
-//! [`instructions`] mount that image and start through the wrapper.
+//! [`instructions`](super::instructions) mount that image and start through the wrapper.
 
 mod image;
-mod instructions;
 mod rewrite;
 
 use std::collections::BTreeMap;

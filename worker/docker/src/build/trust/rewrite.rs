@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::Trust;
 use super::image::{REPOSITORY, SCRIPT, SUDOERS};
-use super::instructions::{arguments, first_line, keyword, split};
+use crate::build::instructions::{arguments, first_line, keyword, split};
 use crate::supervised::{MOUNTED_AT, TrustWrapper};
 
 /// The shells that can read [`SCRIPT`].

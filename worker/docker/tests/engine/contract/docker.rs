@@ -73,7 +73,9 @@ async fn twenty_requests_for_an_image_make_one_pull() {
     let options = EventsOptionsBuilder::new().since(&since.to_string()).until(&until).filters(&filters).build();
     let pulls = client.events(Some(options)).filter(|event| {
         let actor = event.as_ref().unwrap().actor.clone();
-        future::ready(actor.and_then(|actor| actor.id).as_deref() == Some(reference.as_str()))
+        // Podman has the name among the attributes.
+        let names = actor.map(|it| [it.id, it.attributes.and_then(|mut all| all.remove("name"))]);
+        future::ready(names.is_some_and(|names| names.contains(&Some(reference.clone()))))
     });
     assert_eq!(pulls.count().await, 1);
 
@@ -193,7 +195,8 @@ async fn the_kernel_enforces_limits_and_hardening() {
 
         let config = behind().await.inspect_container(spec.name.as_str(), None).await.unwrap();
         let host = config.host_config.unwrap();
-        assert_eq!((host.memory_swap, host.init, host.auto_remove), (Some(64 << 20), Some(false), Some(false)));
+        assert_eq!((host.memory_swap, host.auto_remove), (Some(64 << 20), Some(false)));
+        assert_ne!(host.init, Some(true));
         assert_eq!(host.log_config.unwrap().typ.as_deref(), Some("none"));
         assert_eq!(config.config.unwrap().labels.unwrap_or_default(), HashMap::new());
 

@@ -128,10 +128,8 @@ pub async fn an_image_is_built_once_and_removed<E: Engine>(bench: Bench<E>) {
 
 pub async fn a_failed_build_says_why<E: Engine>(bench: Bench<E>) {
     let (failed, progress) = build(&bench, &description(), &format!("FROM {IMAGE}\nRUN seq 3; exit 7\n")).await;
-    assert!(
-        matches!(&failed, Err(EngineError::BuildFailed { reason }) if reason.contains("exit code: 7")),
-        "{failed:?}"
-    );
+    let has_code = |reason: &str| reason.contains("exit code: 7") || reason.contains("exit status 7");
+    assert!(matches!(&failed, Err(EngineError::BuildFailed { reason }) if has_code(reason)), "{failed:?}");
     assert!(progress.contains("2\n"), "{progress}");
     let (failed, _) = build(&bench, &Build { file: "none".to_owned(), ..description() }, "").await;
     assert!(matches!(&failed, Err(EngineError::BuildFailed { reason }) if reason.contains("none")), "{failed:?}");

@@ -100,8 +100,9 @@ pub async fn p27_snapshots_are_described_in_the_order_of_their_use<E: Engine>(be
     let mut found = bench.engine.describe_snapshots().await.unwrap();
     found.retain(|info| info.id.owner() == first.owner());
     assert!(found.iter().all(|info| info.used_at_ms > 0), "{found:?}");
-    let is_containerd = bench.engine.info().await.unwrap().storage_driver == "overlayfs";
-    let expected = if is_containerd { [first, second] } else { [second, first] };
+    // The containerd store and Podman do not record when an image was tagged.
+    let is_by_age = matches!(bench.engine.info().await.unwrap().storage_driver.as_str(), "overlayfs" | "overlay");
+    let expected = if is_by_age { [first, second] } else { [second, first] };
     assert_eq!(found.into_iter().map(|info| info.id).collect::<Vec<_>>(), expected);
     bench.clean().await;
 }
