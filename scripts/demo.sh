@@ -54,22 +54,25 @@ stop() {
     stop_daemons
     if [ "${DOCKER_HOST:-}" ]; then remove_snapshots; fi
     if [ "$vhost_made" ]; then ctl delete_vhost "$vhost" || true; fi
-    "$root/scripts/services.sh" down "$services"
+    if [ -e "$services" ]; then "$root/scripts/services.sh" down "$services"; fi
     rm -rf "$services" "$demo/state"
     if [ "$1" != 0 ]; then say "ended with $1; the logs are in $demo/log"; fi
 }
 
 # ---- broker, engine ------------------------------------------------------------------
 
-ctl() { as_root "${LONGSHORE_TEST_RABBITMQCTL:-rabbitmqctl}" -q "$@" >/dev/null 2>&1; }
+ctl() (as_root "${LONGSHORE_TEST_RABBITMQCTL:-rabbitmqctl}" -q "$@" >/dev/null 2>&1)
 
 start_services() {
     : "${LONGSHORE_TEST_AMQP:=amqp://guest:guest@127.0.0.1:5672}"
     : "${LONGSHORE_TEST_DOCKER_1:=${DOCKER_HOST:-unix:///var/run/docker.sock}}"
     export LONGSHORE_TEST_AMQP LONGSHORE_TEST_DOCKER_1
-    "$root/scripts/services.sh" up "$services" --only rabbitmq,docker-1 --host-network --while $$ 8>&-
-    # shellcheck source=/dev/null
-    . "$services/env"
+    # Without root nothing can be started, so both must be running.
+    if [ "$(id -u)" = 0 ] || have sudo; then
+        "$root/scripts/services.sh" up "$services" --only rabbitmq,docker-1 --host-network --while $$ 8>&-
+        # shellcheck source=/dev/null
+        . "$services/env"
+    fi
     export DOCKER_HOST=$LONGSHORE_TEST_DOCKER_1 LONGSHORE_AMQP=$LONGSHORE_TEST_AMQP
 }
 
@@ -92,14 +95,14 @@ make_vhost() {
 start() {
     local name=$1
     shift
-    LONGSHORE_SERVICES=$LONGSHORE_TEST_MARK setsid "$longshore" "$@" >"$demo/log/$name.log" 2>&1 </dev/null 8>&- &
+    LONGSHORE_SERVICES=${LONGSHORE_TEST_MARK:-} setsid "$longshore" "$@" >"$demo/log/$name.log" 2>&1 </dev/null 8>&- &
     daemons+=($!)
     await 30 "$name" ready "$name" $! || { tail -n 20 "$demo/log/$name.log" >&2; die "$name did not start"; }
 }
 
 ready() {
     kill -0 "$2" 2>/dev/null || die "$1 ended"
-    grep -q ': ready' "$demo/log/$1.log"
+    grep -qs ': ready' "$demo/log/$1.log"
 }
 
 start_fleet() {

@@ -144,6 +144,13 @@ class Debian(Guest):
     def __init__(self, release: str, folder: Path) -> None:
         super().__init__([ROOT / "scripts/debian-root.sh", release, "sh", "-c", "echo ready; exec bash"], folder)
 
+    def keep_changes(self, *tops: str) -> None:
+        """Sends all changes of these top-level directories to the folder, because other suites use this Debian too."""
+        for top in tops:
+            upper, work = self.folder / "upper" / top, self.folder / "work" / top
+            self.run(f"mkdir -p {upper} {work}")
+            self.run(f"mount -t overlay -o lowerdir=/{top},upperdir={upper},workdir={work} overlay /{top}")
+
     def start_engine(self, store: str) -> str:
         """Starts an Engine at Docker's usual paths. Returns the address at which this machine reaches it."""
         settings, address = self.folder / "daemon.json", f"unix://{self.folder}/d.sock"

@@ -33,11 +33,7 @@ def dist(folder, installed):
 def host(folder, dist):
     """It runs an Engine and RabbitMQ with Debian's settings. Its working directory has the archive and the package."""
     with guests.debian("trixie", folder) as guest:
-        # Other suites use this Debian too, so all changes go to the folder.
-        for top in ("usr", "etc", "var"):
-            upper, work = folder / "upper" / top, folder / "work" / top
-            guest.run(f"mkdir -p {upper} {work}")
-            guest.run(f"mount -t overlay -o lowerdir=/{top},upperdir={upper},workdir={work} overlay /{top}")
+        guest.keep_changes("usr", "etc", "var")
         # There is no network for recommended packages. The user is root, and this Debian has no sudo.
         guest.run("""echo 'APT::Install-Recommends "false";' >/etc/apt/apt.conf.d/no-recommends""")
         guest.tell(f'sudo() {{ "$@"; }}; export -f sudo; cd {dist}')

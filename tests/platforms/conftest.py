@@ -1,4 +1,4 @@
-"""Today's Docker and RabbitMQ: those of Debian trixie with overlay2, and those of sid with the containerd store."""
+"""Today's Engines, each in a newer Debian with that Debian's RabbitMQ."""
 
 import os
 import shutil
@@ -7,20 +7,23 @@ import subprocess
 import pytest
 
 from tests.harness import BINARY, ROOT, SCALE, SEED, guests
+from tests.platforms import engines
 
-STORES = {"trixie": "overlay2", "sid": "containerd"}
 ENGINES = ("$LONGSHORE_TEST_DOCKER_1", "$LONGSHORE_TEST_DOCKER_2")
 # The tests start from the first ones. By the others, which are empty, workers know their Engine and hold namespaces.
 STAYING_IMAGES = ("longshore-test/", "longshore-worker:", "longshore-holder:")
 
 
-@pytest.fixture(scope="session", params=STORES)
+@pytest.fixture(scope="session", params=engines.ENGINES)
 def debian(request):
     # The guest has no compiler.
     actor = ["cargo", "test", "--locked", "--quiet", "--package", "longshore-tests", "--lib", "the_actor_is_built"]
     subprocess.run(actor, cwd=ROOT, check=True)
-    with guests.shared_folder(request.param, request.session) as folder, guests.debian(request.param, folder) as guest:
-        guest.export(DOCKER_STORE=STORES[request.param], LONGSHORE_TEST_BINARY=shutil.copy(BINARY, folder))
+    release, store = engines.ENGINES[request.param]
+    with guests.shared_folder(request.param, request.session) as folder, guests.debian(release, folder) as guest:
+        if request.param == engines.DOCKER_29:
+            guest.tell(f"PATH={engines.built_dockerd()}:$PATH")
+        guest.export(DOCKER_STORE=store, LONGSHORE_TEST_BINARY=shutil.copy(BINARY, folder))
         guest.export(SCALE=SCALE, **({"SEED": SEED} if os.environ.get("SEED") else {}))
         # This chain is flattened only once. Each step takes several times as long with the containerd store.
         guest.export(LONGSHORE_CHAIN_STEPS=110)

@@ -24,6 +24,26 @@ LEFT_OUT = [
     "::a_chain_of_a_thousand_steps_",
 ]
 
+# What docs/reference/platforms.md lists as different on Podman, and what tests a fault that only Docker has.
+LEFT_OUT_ON_PODMAN = [
+    # Snapshots are always commits.
+    "contract::stacks::",
+    "resets::",
+    "::a_chain_of_own_layers_",
+    "::random_forks_have_the_same_files_and_output_in_shared_and_in_new_containers",
+    # Podman's commit keeps other attributes than Docker's, and its builds cannot be stopped.
+    "::parked_and_restored_files_differ_only_as_documented",
+    "::a_sparse_file_that_a_commit_writes_in_full_is_reported",
+    "::a_build_that_is_dropped_leaves_no_process",
+    # Without a supervisor, a step sees what it would under `podman run`.
+    "direct::on_docker::a_containers_own_paths_are_not_committed",
+    "direct::on_docker::links_of_the_container_are_followed_and_stay",
+    "::a_step_that_is_not_root_opens_its_streams_by_name",
+    # Podman does not report an OOM kill late, and does not remove a container whose network a service uses.
+    "::an_oom_kill_is_known_although_the_containers_state_lacks_it",
+    "::a_service_is_found_when_its_steps_container_is_gone",
+]
+
 
 @functools.cache
 def build(crate, program):
@@ -37,7 +57,8 @@ def build(crate, program):
 def test_module(guest, crate, program, module):
     path = build(crate, program)
     listed = [it.removesuffix(": test") for it in guest.run(f"{path} --list").splitlines() if it.endswith(": test")]
-    names = [it for it in listed if module in ("", it.split("::")[0]) and not any(part in it for part in LEFT_OUT)]
+    left_out = LEFT_OUT + (LEFT_OUT_ON_PODMAN if guest.run("echo $DOCKER_STORE") == "podman" else [])
+    names = [it for it in listed if module in ("", it.split("::")[0]) and not any(part in it for part in left_out)]
     assert names
     # There are more threads than processors, because most tests spend their time waiting.
     run = f"cd {crate}; {path} --include-ignored --test-threads 3 --exact {' '.join(names)}"
