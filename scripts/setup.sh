@@ -47,6 +47,9 @@
 #                    SDK for Python, for the long form of tests/docker
 #   setup.sh tls-clients
 #                    a JDK, Maven, sudo and pip, for the long form of tests/hosts
+#   setup.sh runner-image
+#                    what demo needs, and the buildx of Debian sid
+#   setup.sh cross   zig, and Rust's standard libraries for macOS and for Linux on arm64. Needs rustup
 #   setup.sh mutants cargo-mutants and cargo-nextest
 #   setup.sh fuzz    a C++ compiler for libFuzzer
 #   setup.sh charts  what demo needs, helm, and the Python packages of tests/charts
@@ -594,6 +597,7 @@ case ${1:-} in
         if [ "$1" = packages ]; then "$root/scripts/setup.sh" package; fi
         if [[ $1 =~ ^(packages|platforms)$ ]]; then download_demo; "$root/scripts/debian-root.sh" trixie true; fi
         if [[ $1 =~ ^(compose|platforms)$ ]]; then "$root/scripts/debian-root.sh" sid true; fi
+        if [ "$1" = platforms ]; then "$root/scripts/newer-dockerd.sh" 29 >/dev/null; fi
         if [ "$1" = kernel ]; then "$root/scripts/guest-disk.sh"; fi
         ;;
     harnesses)
@@ -671,6 +675,12 @@ case ${1:-} in
         install_gradle
         download_init_packages
         "$cache/security/bin/python" -B "$root/tests/init/download.py" "$cache/init-projects" "$(debian_mirror)"
+        ;;
+    runner-image) "$root/scripts/setup.sh" demo; install_docker_plugins ;;
+    cross)
+        rustup --quiet target add aarch64-apple-darwin aarch64-unknown-linux-gnu
+        "$root/scripts/setup.sh" python
+        install_python_packages cross
         ;;
     released) "$root/scripts/build-releases.sh" ;;
     human-eval) install_human_eval all ;;

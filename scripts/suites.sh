@@ -57,6 +57,8 @@ shared oldest-sdk  test-oldest-sdk
 shared interpreter test-interpreter
 shared cluster     test-cluster
 shared dockerfiles test-dockerfiles
+shared cross       test-cross
+shared runner-image test-runner-image
 last   kubelets    test-kubelets
 last   long        test-long
 last   kernel      test-kernel
