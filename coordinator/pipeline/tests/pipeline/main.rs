@@ -390,6 +390,7 @@ fn schema_keys() -> BTreeMap<String, BTreeSet<String>> {
         ("split", &step["split"]["properties"]),
         ("secrets", &step["secrets"]["items"]["properties"]),
         ("caches", &step["caches"]["items"]["properties"]),
+        ("datasets", &step["datasets"]["items"]["properties"]),
         ("services", &step["services"]["items"]["properties"]),
         ("docker", &step["docker"]["properties"]),
         ("steps.push", &step["push"]["properties"]),
