@@ -152,7 +152,10 @@ fn add(value: &mut serde_json::Value, name: &str) {
     match value {
         serde_json::Value::Object(fields) => {
             fields.iter_mut().for_each(|(name, value)| add(value, name));
-            if !matches!(name, "env" | "args" | "values" | "ulimits" | "command" | "by" | "probe" | "answer") {
+            let is_scan = name == "result" && fields.contains_key("version");
+            if !is_scan
+                && !matches!(name, "env" | "args" | "values" | "ulimits" | "command" | "by" | "probe" | "answer")
+            {
                 fields.insert("since_then".to_owned(), serde_json::json!([1, { "x": null }]));
             }
         }
