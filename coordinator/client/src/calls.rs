@@ -20,6 +20,7 @@ impl Client {
     pub async fn call(&self, sandbox: &str, call: &Call) -> Result<Box<dyn Socket>, ClientError> {
         let request = Request::post(format!("{E2B_API_PATH}/sandboxes/{sandbox}/calls")).json(&json!(call));
         let has_input = match call {
+            #[cfg(target_os = "linux")]
             Call::File(_, FileAction::Mirror(request)) => request.input_bytes() > 0,
             _ => matches!(call, Call::Port(_) | Call::File(_, FileAction::Unpack { .. } | FileAction::Write { .. })),
         };

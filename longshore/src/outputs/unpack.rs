@@ -86,7 +86,7 @@ impl Target<'_> {
             linkat(dir, file, &parent, last, AtFlags::empty())?;
         } else {
             let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-            io::copy(entry, &mut File::from(openat(&parent, last, flags, Mode::from_raw_mode(mode))?))?;
+            io::copy(entry, &mut File::from(openat(&parent, last, flags, permissions(mode))?))?;
             self.files.insert(name.to_owned());
         }
         Ok(())
@@ -110,7 +110,7 @@ impl Target<'_> {
 }
 
 fn enter(parent: &OwnedFd, name: &OsStr, mode: u32) -> io::Result<OwnedFd> {
-    match mkdirat(parent, name, Mode::from_raw_mode(mode)) {
+    match mkdirat(parent, name, permissions(mode)) {
         Ok(()) | Err(Errno::EXIST) => {}
         Err(error) => return Err(error.into()),
     }
@@ -120,6 +120,11 @@ fn enter(parent: &OwnedFd, name: &OsStr, mode: u32) -> io::Result<OwnedFd> {
         }
         opened => Ok(opened?),
     }
+}
+
+/// A file's permissions. macOS has only 16 bits for them.
+fn permissions(mode: u32) -> Mode {
+    Mode::from_raw_mode(u16::try_from(mode & 0o7777).expect("INVARIANT: twelve bits").into())
 }
 
 #[cfg(test)]
