@@ -13,6 +13,7 @@ use rustix::io::Errno;
 
 use crate::files;
 use crate::mounts;
+use crate::watch::whole;
 
 /// Removes the listed sockets, or searches the whole root file system for them. The parent directories keep their
 /// modification times, as they would in a container that is made from a commit. `began` is when this container began,
@@ -100,7 +101,7 @@ fn look_into(
                 // Count only the files whose ctime is later than the container's start, because a commit writes only
                 // new and changed files. Changing a file of the image gives it a new inode with a new ctime.
                 if latest_ms(stat.st_ctime, stat.st_ctime_nsec) >= began {
-                    contents.add_file(&inside, number(stat.st_size), number(stat.st_blocks), number(stat.st_nlink));
+                    contents.add_file(&inside, whole(stat.st_size), whole(stat.st_blocks), whole(stat.st_nlink));
                 }
             }
             _ => {}
@@ -114,9 +115,4 @@ fn look_into(
 fn latest_ms(seconds: i64, nanoseconds: u64) -> u64 {
     let ms = if nanoseconds == 0 { 999 } else { nanoseconds / 1_000_000 };
     u64::try_from(seconds).unwrap_or(0).saturating_mul(1000).saturating_add(ms)
-}
-
-/// Converts a field of `stat`, whose type depends on the architecture.
-fn number(value: impl TryInto<u64>) -> u64 {
-    value.try_into().unwrap_or(0)
 }

@@ -9,7 +9,7 @@ mod written;
 use longshore_supervisor::wire::{Hit, StartCommand};
 
 use self::disk::Disk;
-pub(crate) use self::written::bytes_written_since;
+pub(crate) use self::written::{bytes_written_since, whole};
 use crate::cgroup::{Counts, Groups};
 use crate::sandbox::tree;
 

@@ -120,7 +120,7 @@ pub(crate) fn bytes_written_since(moment: SystemTime) -> u64 {
 }
 
 /// Converts a field of `stat` to `u64`. The fields have different types on different architectures.
-fn whole(number: impl TryInto<u64>) -> u64 {
+pub(crate) fn whole(number: impl TryInto<u64>) -> u64 {
     number.try_into().unwrap_or(0)
 }
 

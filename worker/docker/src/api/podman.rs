@@ -50,16 +50,16 @@ impl Api {
     /// How a request must name an image or a repository, so that it means no other. To Podman, `tool` also means
     /// `registry.example/anybody/tool` if it has that.
     pub(crate) fn exact(&self, name: &str) -> String {
-        match Reference::parse(name) {
-            _ if !self.is_podman => name.to_owned(),
-            // Podman fails on a bare id that it does not know.
-            _ if is_image_id(name) => format!("sha256:{}", name.trim_start_matches("sha256:")),
-            Ok(reference) => {
-                let has_version = name.rsplit('/').next().is_some_and(|last| last.contains([':', '@']));
-                if has_version { reference.to_string() } else { reference.name() }
-            }
-            Err(_) => name.to_owned(),
+        if !self.is_podman {
+            return name.to_owned();
         }
+        // Podman fails on a bare id that it does not know.
+        if is_image_id(name) {
+            return format!("sha256:{}", name.trim_start_matches("sha256:"));
+        }
+        let Ok(reference) = Reference::parse(name) else { return name.to_owned() };
+        let has_version = name.rsplit('/').next().is_some_and(|last| last.contains([':', '@']));
+        if has_version { reference.to_string() } else { reference.name() }
     }
 
     /// Makes Podman's description of an image like Docker's.
