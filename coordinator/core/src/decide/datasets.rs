@@ -93,6 +93,12 @@ impl Core {
         true
     }
 
+    /// Whether some worker is known to have a step's data sets as its run has pinned them. Otherwise the data may have
+    /// changed, and a cached result would be stale.
+    pub(super) fn has_current_datasets(&self, id: RunId, index: usize) -> bool {
+        self.dataset_match(&self.state.runs[&id], index) == DatasetMatch::Equal
+    }
+
     /// Places a step whose data sets no live worker of its pool is known to have. `None` if some worker has them.
     pub(super) fn place_without_datasets(&self, run: &Run, index: usize) -> Option<Placement> {
         let pool = &run.planned(index).spec.pool;
@@ -129,11 +135,13 @@ impl Core {
         })
     }
 
-    /// Decides again about the steps that wait for any host of a pool, if no host has their data sets any more.
+    /// Decides again about the steps that wait for any host of a pool, if no host has their data sets any more. For
+    /// steps with GPUs, only the placement can tell.
     pub(super) fn place_again_without_datasets(&mut self, pool: &PoolName) {
         for lane in self.ready.able_lanes(pool) {
-            if let Lane::Able(_, needs, _) = &lane
-                && self.slots.dataset_match(pool, &needs.datasets) != DatasetMatch::Equal
+            if let Lane::Able(_, needs, size) = &lane
+                && !needs.datasets.is_empty()
+                && (size.gpus > 0 || self.slots.dataset_match(pool, &needs.datasets) != DatasetMatch::Equal)
             {
                 self.place_again(&lane);
             }
@@ -186,11 +194,12 @@ impl Core {
         self.scan_unknown_copies(out);
     }
 
-    /// Has the workers scan again whose last scans differ from a retried run's pins. The operator may have restored
-    /// the files since.
+    /// Has all workers scan a retried run's data sets again. The files may have been changed or restored since.
     pub(super) fn scan_for_retry(&mut self, run: RunId, out: &mut Decision) {
-        for key in self.state.runs[&run].datasets.keys().cloned().collect::<Vec<_>>() {
-            self.scan_differing_copies(run, &key, out);
+        for (pool, name) in self.state.runs[&run].datasets.keys().cloned().collect::<Vec<_>>() {
+            for worker in self.workers_with(&pool, |offered| offered.0.contains_key(&name)) {
+                self.ask_for_scan(&worker, run, &name, out);
+            }
         }
     }
 

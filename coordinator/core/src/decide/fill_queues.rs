@@ -27,7 +27,7 @@ impl Core {
         // attempt keeps running if other steps are waiting to reuse its result.
         if self.waits_for_images(id, index, out)
             || self.waits_for_datasets(id, index, now, out)
-            || self.tries_cache(id, index, now, out)
+            || (self.has_current_datasets(id, index) && self.tries_cache(id, index, now, out))
             || self.state.step(id, index).runs_detached()
         {
             return self.leave_group(id, index);

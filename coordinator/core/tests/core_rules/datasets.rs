@@ -8,7 +8,7 @@ use longshore_protocol::capacity::Capacity;
 use longshore_protocol::control::Control;
 use longshore_protocol::event::{Event, Hello};
 use longshore_protocol::features::{DatasetVersion, ScanResult};
-use longshore_protocol::{BlobHash, DatasetName, RunId};
+use longshore_protocol::{BlobHash, DatasetName, Outcome, RunId};
 
 use crate::harness::{ReadDecision, TestCore, claim_of, engine_failure, hello, image, own_queue};
 
@@ -136,6 +136,27 @@ fn p39_a_run_fails_if_its_version_is_gone_and_a_retry_looks_again() {
 }
 
 #[test]
+fn p39_a_retry_gets_a_cached_result_only_if_the_data_is_unchanged() {
+    for (content, outcome) in [("one", RunOutcome::Passed), ("two", RunOutcome::Infra)] {
+        let mut core = fleet();
+        let run = submit(&mut core, CACHED);
+        let job = found(&mut core, "b", run, "one").first_job();
+        found(&mut core, "c", run, "one");
+        core.run("b", &claim_of(&job), Outcome::Failed { exit: 1 });
+        let other = submit(&mut core, CACHED);
+        let pinned = found(&mut core, "b", other, "one");
+        let host = if pinned.queues() == [own_queue("b")] { "b" } else { "c" };
+        core.pass_first(host, &pinned);
+
+        assert_eq!(asked(&core.retry(run, &[])), ["b", "c"]);
+        for host in ["b", "c"] {
+            assert!(found(&mut core, host, run, content).jobs().is_empty());
+        }
+        assert_eq!(wait_for_outcome(&mut core, run), Some(outcome));
+    }
+}
+
+#[test]
 fn p39_a_change_makes_all_hosts_with_that_version_scan() {
     let mut core = fleet();
     let run = submit(&mut core, CACHED);
@@ -155,9 +176,17 @@ fn p39_a_step_with_gpus_gets_its_version_from_a_host_that_has_them() {
     let capacity = Capacity { gpus: 1, ..Capacity::default() };
     let capabilities = Capabilities::of_this_version();
     core.join_saying("d", Hello { capabilities, capacity, datasets: [name()].into(), ..hello("d", 1, Vec::new()) });
-    let (run, _) = core.submit_file("steps:\n- {name: s, cache: true, datasets: [d], resources: {gpus: 1}}");
+    let (run, _) = core.submit_file(&THREE.replace("cache: true", "cache: true, resources: {gpus: 1}"));
     assert_eq!(asked(&core.resolve("a", run, Some(image()))), ["d"]);
-    assert_eq!(found(&mut core, "d", run, "one").queues(), [own_queue("d")]);
+    let pinned = found(&mut core, "d", run, "one");
+    assert_eq!(pinned.queues(), [own_queue("d")]);
+
+    // The steps that wait for the GPU end, although a host without one still has their version.
+    core.event("d", Event::DatasetChanged { dataset: name() });
+    found(&mut core, "b", run, "one");
+    found(&mut core, "d", run, "two");
+    core.run("d", &claim_of(&pinned.first_job()), engine_failure());
+    assert_eq!(wait_for_outcome(&mut core, run), Some(RunOutcome::Infra));
 }
 
 #[test]
