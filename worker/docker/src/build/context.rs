@@ -13,7 +13,6 @@ use longshore_protocol::dockerfile::Dockerfile;
 use longshore_protocol::features::Build;
 use tar::{Archive, Builder, EntryType, Header};
 
-use super::instructions;
 use super::trust::Trust;
 
 /// The subdirectory that holds the hard links to the project's files.
@@ -24,7 +23,7 @@ pub(super) struct Context {
     tar: File,
     build: Build,
     /// The parsed Dockerfile, or `None` if it is missing. Reporting a missing Dockerfile is left to the Engine.
-    dockerfile: Option<Dockerfile>,
+    pub(super) dockerfile: Option<Dockerfile>,
     /// Whether the Engine can use the Dockerfile that the tar already has.
     is_as_packed: bool,
     /// The images that the Dockerfile names.
@@ -48,11 +47,6 @@ impl Context {
         Ok(Self { tar, build, dockerfile: Some(renamed), is_as_packed, bases })
     }
 
-    /// Whether the build may mount a cache directory that must be kept apart from those of other builds.
-    pub(super) fn may_mount_scoped_cache(&self) -> bool {
-        self.build.args.contains_key("BUILDKIT_CACHE_MOUNT_NS") && self.dockerfile.as_ref().is_some_and(may_mount_cache)
-    }
-
     /// Returns the tar, rewound to its start, and the name of the Dockerfile in it. Does blocking I/O.
     pub(super) fn finish(self, trust: Option<&Trust>) -> io::Result<(File, String)> {
         let Self { mut tar, build, dockerfile, is_as_packed, .. } = self;
@@ -66,16 +60,6 @@ impl Context {
         tar.rewind()?;
         Ok((tar, Dockerfile::ASIDE.to_owned()))
     }
-}
-
-fn may_mount_cache(dockerfile: &Dockerfile) -> bool {
-    let may_mount = |instruction: &str| {
-        let line = instructions::first_line(instruction).0.to_lowercase();
-        let line = line.strip_prefix("onbuild").unwrap_or(&line).trim_start();
-        let flags = line[..line.len() - instructions::arguments(line).len()].replace(['"', '\'', '\\'], "");
-        flags.contains("--mount") && (flags.contains("cache") || flags.contains('$'))
-    };
-    instructions::split(dockerfile).into_iter().any(may_mount)
 }
 
 /// Appends the Dockerfile to the tar. If two entries have the same name, the later one wins.
@@ -117,22 +101,4 @@ fn header(kind: EntryType, bytes: usize) -> Header {
     header.set_mode(0o755);
     header.set_size(bytes as u64);
     header
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_cache_mount_is_found_however_it_is_spelled() {
-        for (instruction, expected) in [
-            ("RUN --mount=type=cache,target=/c make", true),
-            ("onbuild run --network=none --mount=type=ca\\\nche,target=/c make", true),
-            ("RUN --mount=type=\"ca\"che,target=/c make", true),
-            ("RUN --mount=type=$KIND,target=/c make", true),
-            ("RUN --mount=type=tmpfs,target=/t pip install --no-cache-dir tool", false),
-        ] {
-            assert_eq!(may_mount_cache(&Dockerfile(format!("FROM a\n{instruction}\n"))), expected, "{instruction}");
-        }
-    }
 }

@@ -10,6 +10,7 @@ mod context;
 mod instructions;
 mod progress;
 mod request;
+mod scoped_caches;
 mod trust;
 
 use std::collections::{BTreeMap, HashMap};
@@ -71,11 +72,6 @@ impl Builds {
         let parents = parents.clone();
         let prepared = blocking(move || Context::read(tar, description, &parents));
         let context = prepared.await.map_err(|error| disk(&error))?;
-        if self.api.is_podman() && context.may_mount_scoped_cache() {
-            let reason = "Podman would share the directory of `RUN --mount=type=cache` with the builds of other \
-                          branches and of pull requests. Remove the mount, or build on a host with Docker";
-            return Err(EngineError::BuildFailed { reason: reason.to_owned() });
-        }
 
         // A failed pull is not fatal yet, because the image might belong to a stage that is not built.
         let mut pull_failed = None;
@@ -90,6 +86,9 @@ impl Builds {
                 }
                 pull_failed = pull_failed.or(Some(error).filter(|error| error.class() != ErrorClass::Request));
             }
+        }
+        if self.api.is_podman() {
+            Box::pin(scoped_caches::check(&self.api, build, &context)).await?;
         }
         let trust = match supervisors.trust_wrapper() {
             Some(wrapper) => Some(Trust::prepare(&self.api, wrapper, &context.bases).await?),

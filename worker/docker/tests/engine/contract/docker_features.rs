@@ -144,6 +144,31 @@ async fn a_service_is_found_when_its_steps_container_is_gone() {
     bench.clean().await;
 }
 
+/// Docker keeps the directories apart, and on Podman the builds are refused.
+#[tokio::test]
+#[ignore = "long: builds five images"]
+async fn builds_of_two_scopes_share_no_cache_directory() {
+    let bench = supervised().await;
+    let tenant = bench.duty.worker.as_str();
+    let run = format!("RUN --mount=type=cache,id={tenant},target=/c mkdir /c/first\n");
+    let with_trigger = host_caches::description();
+    host_caches::build(&bench, &with_trigger, &format!("FROM {IMAGE}\nONBUILD {run}")).await.0.unwrap();
+    let direct = format!("FROM {IMAGE}\n{run}");
+    let inherited = format!("FROM {}\n", with_trigger.reference(tenant));
+    let is_podman = bench.engine.info().await.unwrap().version.starts_with("Podman");
+    for (scope, dockerfile) in [&direct, &direct, &inherited, &inherited].into_iter().enumerate() {
+        let args = [("BUILDKIT_CACHE_MOUNT_NS".to_owned(), scope.to_string())].into();
+        let scoped = Build { args, no_cache: true, ..host_caches::description() };
+        match host_caches::build(&bench, &scoped, dockerfile).await.0 {
+            Err(error) if is_podman => assert!(error.to_string().contains("Podman would share"), "{error}"),
+            built => assert!(built.is_ok() && !is_podman, "{built:?}"),
+        }
+        bench.engine.remove_host_cache(&HostCache::Image(scoped.reference(tenant))).await.unwrap();
+    }
+    bench.engine.remove_host_cache(&HostCache::Image(with_trigger.reference(tenant))).await.unwrap();
+    bench.clean().await;
+}
+
 #[tokio::test]
 async fn a_build_ends_at_its_target_and_needs_no_image_of_a_later_stage() {
     let bench = supervised().await;
