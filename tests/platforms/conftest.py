@@ -44,6 +44,9 @@ def guest(debian):
     """The Debian, in whose Engines the test must leave no image and no container."""
     before = inventory(debian)
     yield debian
+    # Tests delete cached snapshots behind the workers' backs. The image below them loses its tag at the next listing.
+    for engine in ENGINES:
+        debian.call(f"LONGSHORE_STATE={debian.folder}/state $LONGSHORE_TEST_BINARY doctor --docker {engine}")
     assert inventory(debian) - before == set()
 
 
