@@ -36,7 +36,10 @@ def test_an_upgrade_from_0_4_0_keeps_a_step_and_a_sandbox(fleet, values):
     old_chart = releases.chart_of("0.4.0", fleet.cluster.home)
     # 0.4.0 refuses the slash at the end of the operator's address.
     broker = {"broker": {"existingSecret": "", "url": fleet.broker.removesuffix("/")}}
+    # Its chart refuses the guide's newer value.
+    admin.run("sed --in-place=.whole /^checkNodes:/d values.yaml")
     fleet.helm("install", values, broker, {"image": {"tag": "0.4.0"}}, chart=str(old_chart), flags="--wait")
+    admin.run("mv values.yaml.whole values.yaml")
     fleet.use_service()
     assert [it["version"][:5] for it in fleet.workers().values()] == ["0.4.0"]
 
