@@ -78,6 +78,8 @@ impl Workspace {
             if context.snapshots.has(&id) {
                 // Nobody has removed it, so it has lost a layer, which running steps may be using.
                 context.host_disk.image_lost.send_replace(());
+                // What is left of it would keep its other layers and its base image on the disk.
+                Box::pin(super::commit::remove_snapshot(context, &id)).await;
             }
             context.snapshots.remove(&id);
         }

@@ -2,7 +2,7 @@
 
 use longshore_core::view::RunOutcome;
 use longshore_tests::Fleet;
-use longshore_tests::engine::{docker, top_layer};
+use longshore_tests::engine::{docker, has_image, top_layer};
 
 /// The step `reads` leaves its container for `last`.
 const PIPELINE: &str = r#"
@@ -34,6 +34,7 @@ async fn a_snapshot_that_lost_its_layer_is_rebuilt_and_its_container_is_not_reus
         run.settles(RunOutcome::Passed).await;
         assert_eq!(run.log("last").await, "parent\n");
         assert_eq!(run.step("parent").await.rebuilds.len(), 1);
+        assert!(!has_image(engine, snapshot.as_str()), "the damaged snapshot is still there");
     }
     fleet.check_and_stop().await;
 }
