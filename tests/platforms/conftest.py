@@ -44,13 +44,14 @@ def guest(debian):
     """The Debian, in whose Engines the test must leave no image and no container."""
     before = inventory(debian)
     yield debian
-    # Tests delete cached snapshots behind the workers' backs. The image below them loses its tag at the next listing.
-    for engine in ENGINES:
-        debian.call(f"LONGSHORE_STATE={debian.folder}/state $LONGSHORE_TEST_BINARY doctor --docker {engine}")
     assert inventory(debian) - before == set()
 
 
 def inventory(guest):
+    # `doctor` imports the empty image, and lists the store of layers. Tests delete cached snapshots behind the workers'
+    # backs, and the image below them loses its tag only at such a listing.
+    for engine in ENGINES:
+        guest.call(f"LONGSHORE_STATE={guest.folder}/state $LONGSHORE_TEST_BINARY doctor --docker {engine}")
     listings = ("images --format '{{.Repository}}:{{.Tag}} {{.ID}}'", "ps --all --format '{{.Names}}'")
     return {
         (engine, line)
