@@ -92,7 +92,8 @@ END
     # Podman's usual runtime, crun, refuses a machine that has both versions of cgroups.
     [ ! -d /sys/fs/cgroup/unified ] || echo 'runtime = "runc"' >>"$data/podman-$n.conf"
     printf '[[registry]]\nlocation = "127.0.0.1"\ninsecure = true\n' >"$data/registries.conf"
-    spawn "docker-$n" "${enter[@]}" env CONTAINERS_CONF_OVERRIDE="$data/podman-$n.conf" \
+    # After an OOM kill, Podman's monitor leaves a file in its working directory.
+    spawn "docker-$n" "${enter[@]}" env -C "$data" CONTAINERS_CONF_OVERRIDE="$data/podman-$n.conf" \
         CONTAINERS_REGISTRIES_CONF="$data/registries.conf" podman --root "$data/docker-$n" --runroot "$run/d$n" \
         --tmpdir "$run/p$n" --network-config-dir "$data/docker-$n/networks" system service --time 0 "unix://$run/d$n.sock"
 }
