@@ -24,21 +24,12 @@ LEFT_OUT = [
     "::a_chain_of_a_thousand_steps_",
 ]
 
-# What docs/reference/platforms.md lists as different on Podman, and what tests a fault that only Docker has.
+# These test what cannot happen on Podman.
 LEFT_OUT_ON_PODMAN = [
-    # Snapshots are always commits.
+    # Snapshots are always commits, and no container is reset (docs/reference/platforms.md).
     "contract::stacks::",
     "resets::",
     "::a_chain_of_own_layers_",
-    "::random_forks_have_the_same_files_and_output_in_shared_and_in_new_containers",
-    # Podman's commit keeps other attributes than Docker's, and its builds cannot be stopped.
-    "::parked_and_restored_files_differ_only_as_documented",
-    "::a_sparse_file_that_a_commit_writes_in_full_is_reported",
-    "::a_build_that_is_dropped_leaves_no_process",
-    # Without a supervisor, a step sees what it would under `podman run`.
-    "direct::on_docker::a_containers_own_paths_are_not_committed",
-    "direct::on_docker::links_of_the_container_are_followed_and_stay",
-    "::a_step_that_is_not_root_opens_its_streams_by_name",
     # Podman does not report an OOM kill late, and does not remove a container whose network a service uses.
     "::an_oom_kill_is_known_although_the_containers_state_lacks_it",
     "::a_service_is_found_when_its_steps_container_is_gone",

@@ -54,12 +54,17 @@ fn with_prefix(containers: &Value, prefix: &str) -> Vec<String> {
 }
 
 /// Whether this is the name of one of a worker's helper containers, which belong to no attempt. They hold a network
-/// namespace or have rights that the worker lacks.
+/// namespace or a build's processes, or have rights that the worker lacks.
 pub fn belongs_to_worker(name: &str) -> bool {
     matches!(
         name.strip_prefix("longshore.").and_then(|rest| rest.split('.').nth(1)),
-        Some("net" | "view" | "route" | "mount")
+        Some("net" | "init" | "view" | "route" | "mount")
     )
+}
+
+/// Whether Podman serves this address.
+pub fn is_podman(engine: &str) -> bool {
+    docker(engine, &["version"]).contains("Podman Engine")
 }
 
 /// Runs a script in the store of layers, which only root may enter. Returns `None` if there is no store.

@@ -1,5 +1,8 @@
-//! The program of a worker's helper containers: the mounter and the router. Each runs it alone. It is a
+//! The program of a worker's helper containers: the mounter, the router, and process 1 of a build on Podman. It is a
 //! separate binary to keep the supervisor small, because the supervisor is in every container.
+
+#[path = "../sys/orphans.rs"]
+mod orphans;
 
 use std::process::ExitCode;
 
@@ -12,6 +15,7 @@ fn main() -> ExitCode {
         eprintln!("usage: longshore-helper SOCKET");
         return ExitCode::from(EXIT_USAGE);
     };
+    orphans::reap_automatically();
     longshore_supervisor::overlay::helper::serve(socket.as_ref());
     ExitCode::SUCCESS
 }

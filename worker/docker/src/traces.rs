@@ -78,13 +78,17 @@ pub(super) async fn remove_dead(parts: &Parts, is_dead: impl Fn(&WorkerId, bool)
 }
 
 /// Extracts the worker's id from the name of a helper container: `longshore.<worker>.net.<n>`,
-/// `longshore.<worker>.flat.<fence>`, `longshore.<worker>.sync.<random>`, or `longshore.<worker>.` with `ipv6`, `route`,
-/// `mount`, or 0.4.0's `view`. Returns `None` for the containers of attempts, and for containers that are not Longshore's.
+/// `longshore.<worker>.flat.<fence>`, `longshore.<worker>.sync.<random>`, `longshore.<worker>.init.<random>`, or
+/// `longshore.<worker>.` with `ipv6`, `route`, `mount`, or 0.4.0's `view`. Returns `None` for the containers of attempts,
+/// and for containers that are not Longshore's.
 fn owner_of_own(container: &str) -> Option<WorkerId> {
     let mut parts = container.strip_prefix("longshore.")?.split('.');
     let worker = parts.next()?;
     let kind = parts.next()?;
-    worker.parse().ok().filter(|_| matches!(kind, "net" | "flat" | "sync" | "ipv6" | "view" | "route" | "mount"))
+    worker
+        .parse()
+        .ok()
+        .filter(|_| matches!(kind, "net" | "flat" | "sync" | "init" | "ipv6" | "view" | "route" | "mount"))
 }
 
 /// The names of containers that may be Longshore's, and whether each has ended. A container that was never started does

@@ -3,6 +3,7 @@
 
 use longshore_core::view::RunOutcome;
 use longshore_tests::actor::{self, Flavour};
+use longshore_tests::engine::is_podman;
 use longshore_tests::{Fleet, Rng};
 use serde_json::{Value, json};
 
@@ -54,7 +55,7 @@ async fn random_forks_have_the_same_files_and_output_in_shared_and_in_new_contai
         println!("fork {seed}: {CHILDREN} children in {used} containers");
         reused += CHILDREN.saturating_sub(used);
     }
-    assert!(reused > 0, "no sibling reused a container");
+    assert!(reused > 0 || is_podman(sharing.engine_of("one")), "no sibling reused a container");
     sharing.check_and_stop().await;
     separate.check_and_stop().await;
 }

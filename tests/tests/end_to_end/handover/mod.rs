@@ -12,7 +12,7 @@ use std::sync::OnceLock;
 use chain::Chain;
 use longshore_core::view::{RunOutcome, RunView};
 use longshore_tests::actor::{self, Flavour};
-use longshore_tests::engine::docker;
+use longshore_tests::engine::{docker, is_podman};
 use longshore_tests::{Fleet, Rng};
 use serde_json::json;
 
@@ -132,7 +132,9 @@ same /w/one /w/other: two files
 cat /w/other: one of two names
 rename-dir /w/dir /w/renamed: done
 ";
-    assert_eq!(seen, expected);
+    // Podman's commit keeps such attributes. Only a root of the worker's own can rename a directory of its image.
+    let on_podman = expected.replace("colour: ENODATA", "colour: blue").replace("renamed: done", "renamed: EXDEV");
+    assert_eq!(seen, if is_podman(fleet.engine_of("one")) { &on_podman } else { expected });
     restored.remove_snapshots().await;
     fleet.check_and_stop().await;
 }

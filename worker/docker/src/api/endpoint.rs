@@ -176,6 +176,15 @@ impl Endpoint {
         client.map_err(|error| self.unreachable(&error))
     }
 
+    /// A general HTTP client for the Engine, and the start of its URLs. Returns `None` if the Engine needs TLS.
+    pub(super) fn without_tls(&self) -> Option<(reqwest::ClientBuilder, String)> {
+        let client = longshore_protocol::http::plain().no_proxy();
+        match self.address.split_once("://")? {
+            ("unix", socket) => Some((client.unix_socket(socket), "http://engine".to_owned())),
+            (_, host) => self.tls.is_none().then(|| (client, format!("http://{}", host.trim_end_matches('/')))),
+        }
+    }
+
     /// Converts a connection error. A missing socket is reported as `ENOENT`, which is more informative than the HTTP
     /// client's own error.
     fn unreachable(&self, error: &bollard::errors::Error) -> EngineError {

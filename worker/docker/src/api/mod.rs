@@ -21,15 +21,17 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use bollard::Docker;
 use bollard::errors::Error as ClientError;
 use bollard::models::{
     ContainerInspectResponse, ContainerSummary, ImageDeleteResponseItem, ImageInspect, SystemInfo, Volume,
 };
 use bollard::query_parameters::{
-    InspectImageOptions, ListContainersOptionsBuilder, ListVolumesOptionsBuilder, RemoveImageOptionsBuilder,
-    RemoveVolumeOptions, TagImageOptionsBuilder,
+    ExportImageOptions, InspectImageOptions, ListContainersOptionsBuilder, ListVolumesOptionsBuilder,
+    RemoveImageOptionsBuilder, RemoveVolumeOptions, TagImageOptionsBuilder,
 };
+use bollard::{BollardRequest, Docker};
+use bytes::Bytes;
+use futures_util::Stream;
 use longshore_engine::EngineError;
 use longshore_protocol::WorkerId;
 use parking_lot::Mutex;
@@ -39,7 +41,6 @@ pub(crate) use self::boot::{BOOT_ID, Boot};
 pub(crate) use self::endpoint::{Endpoint, Environment};
 pub(crate) use self::local_name::{local_name, ordinary_name};
 pub(crate) use self::settings::{ProxyEnvironment, Settings, config_dir};
-pub(crate) use self::version::with_path;
 
 /// The driver name of the containerd store.
 pub(crate) const CONTAINERD_DRIVER: &str = "overlayfs";
@@ -67,6 +68,7 @@ pub(crate) struct Api {
     client: Docker,
     /// The Engine's address, for error messages.
     address: Arc<str>,
+    endpoint: Arc<Endpoint>,
     is_podman: bool,
     /// Cancelled when this process no longer uses the Engine, which ends the background tasks.
     life: CancellationToken,
@@ -92,6 +94,7 @@ impl Api {
             client: endpoint.client(version)?,
             is_podman: podman::detect(&answer, &address)?,
             address: address.into(),
+            endpoint: Arc::new(endpoint.clone()),
             life,
             worker: Arc::default(),
             data_root: Arc::default(),
@@ -175,6 +178,21 @@ impl Api {
             Ok(Err(error)) => Err(self.error(operation, error)),
             Err(_) => Err(EngineError::Slow { operation, limit }),
         }
+    }
+
+    /// Streams the response to a request that bollard has no call for. The request is a `GET` of the encoded `path`,
+    /// unless `change` makes it another.
+    pub(crate) fn raw<Change>(
+        &self,
+        path: String,
+        change: Change,
+    ) -> impl Stream<Item = Result<Bytes, ClientError>> + use<Change>
+    where
+        Change: Fn(BollardRequest) -> BollardRequest + Send + Sync + 'static,
+    {
+        let client =
+            self.client.clone().with_request_modifier(move |request| change(version::with_path(request, &path)));
+        client.export_image("replaced", None::<ExportImageOptions>)
     }
 
     /// Converts the HTTP client's error for a call.

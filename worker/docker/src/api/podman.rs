@@ -1,12 +1,16 @@
 //! What differs if Podman serves Docker's API (`docs/internals/decisions/engine.md`).
 
+use std::path::PathBuf;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE;
 use bollard::models::{HealthConfig, ImageInspect, SecretSpec, SystemVersion};
-use bollard::query_parameters::ExportImageOptions;
 use futures_util::TryStreamExt as _;
 use longshore_engine::EngineError;
+use longshore_protocol::http;
 use serde::Deserialize;
 
-use super::{Api, QUESTION, errors, with_path};
+use super::{Api, QUESTION, errors};
 use crate::images::reference::{Reference, is_image_id};
 
 /// The component name that identifies Podman in the response to a version request.
@@ -46,6 +50,15 @@ struct OwnInspect {
     healthcheck: Option<HealthConfig>,
 }
 
+/// The header that describes a path of a container.
+const PATH_STAT: &str = "X-Docker-Container-Path-Stat";
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct PathStat {
+    link_target: PathBuf,
+}
+
 impl Api {
     /// How a request must name an image or a repository, so that it means no other. To Podman, `tool` also means
     /// `registry.example/anybody/tool` if it has that.
@@ -66,12 +79,21 @@ impl Api {
     pub(super) async fn complete(&self, image: &mut ImageInspect) -> Result<(), bollard::errors::Error> {
         [&mut image.repo_tags, &mut image.repo_digests].into_iter().flatten().for_each(|names| shorten(names));
         let path = format!("/v{OLDEST}.0.0/libpod/images/{}/json", image.id.as_deref().unwrap_or_default());
-        // bollard has no call for this route, so another call that streams raw bytes is sent there.
-        let client = self.client.clone().with_request_modifier(move |request| with_path(request, &path));
-        let body: Vec<_> = client.export_image("replaced", None::<ExportImageOptions>).try_collect().await?;
+        let body: Vec<_> = self.raw(path, |request| request).try_collect().await?;
         let own: OwnInspect = serde_json::from_slice(&body.concat())?;
         image.config.get_or_insert_default().healthcheck = own.healthcheck;
         Ok(())
+    }
+
+    /// Where a path leads that Podman has reported as missing, if the path is a dangling link. Podman says so in a header
+    /// of its error response, which bollard does not return.
+    pub(crate) async fn dangling_link(&self, container: &str, path: &str) -> Result<Option<PathBuf>, EngineError> {
+        let Some((client, origin)) = self.endpoint.without_tls() else { return Ok(None) };
+        let url = format!("{origin}/v{}/containers/{container}/archive", self.client.client_version());
+        let asking = async { client.timeout(QUESTION).build()?.head(url).query(&[("path", path)]).send().await };
+        let answer = asking.await.map_err(|error| self.lost(http::first_cause(&error)))?;
+        let json = answer.headers().get(PATH_STAT).and_then(|header| URL_SAFE.decode(header).ok());
+        Ok(json.and_then(|json| serde_json::from_slice::<PathStat>(&json).ok()).map(|stat| stat.link_target))
     }
 
     /// An id that lasts as long as Podman's storage. Podman's own differs in every response.

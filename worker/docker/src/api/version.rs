@@ -20,7 +20,7 @@ pub(super) fn asking(client: Docker) -> Docker {
 }
 
 /// Replaces the path and the query of a request. They must be encoded.
-pub(crate) fn with_path(mut request: BollardRequest, path: &str) -> BollardRequest {
+pub(super) fn with_path(mut request: BollardRequest, path: &str) -> BollardRequest {
     let mut parts = request.uri().clone().into_parts();
     parts.path_and_query = Some(path.parse().expect("INVARIANT: the path is encoded"));
     *request.uri_mut() = parts.try_into().expect("INVARIANT: it was an address before, with a path");

@@ -5,12 +5,14 @@
 //! 2. [`trust`] gives each `RUN` the operator's CA certificates, if there are any;
 //! 3. [`request`] sends the directory, and reads the response;
 //! 4. [`progress`] turns `BuildKit`'s reports into lines.
+//!
+//! On Podman, [`buildah`] runs the build.
 
+mod buildah;
 mod context;
 mod instructions;
 mod progress;
 mod request;
-mod scoped_caches;
 mod trust;
 
 use std::collections::{BTreeMap, HashMap};
@@ -87,8 +89,10 @@ impl Builds {
                 pull_failed = pull_failed.or(Some(error).filter(|error| error.class() != ErrorClass::Request));
             }
         }
+        let mut processes = None;
         if self.api.is_podman() {
-            Box::pin(scoped_caches::check(&self.api, build, &context)).await?;
+            Box::pin(buildah::check(&self.api, build, &context)).await?;
+            processes = supervisors.pid_namespace().await?;
         }
         let trust = match supervisors.trust_wrapper() {
             Some(wrapper) => Some(Trust::prepare(&self.api, wrapper, &context.bases).await?),
@@ -97,8 +101,13 @@ impl Builds {
         let (tar, file) = blocking(move || context.finish(trust.as_ref())).await.map_err(|error| disk(&error))?;
         // Pass the proxy variables as build arguments, which `BuildKit` keeps out of the image.
         let args = self.proxies.below(&build.args.clone().into_iter().collect::<Vec<_>>()).into_iter().collect();
-        let path = request::path(&self.api.exact(reference), build, &file, &args);
-        match request::send(&self.api, path, tar, progress).await {
+        let namespaces = self.api.is_podman().then(|| buildah::namespaces(processes.as_ref()));
+        let path = request::path(&self.api.exact(reference), build, &file, &args, namespaces);
+        let sent = request::send(&self.api, path, tar, progress).await;
+        if let Some(processes) = processes {
+            processes.end().await;
+        }
+        match sent {
             Ok(()) => {
                 sync_image(&self.api, reference).await?;
                 self.images.ensure(reference).await.map_err(|error| match error {

@@ -6,7 +6,6 @@ use std::pin::pin;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use bollard::query_parameters::ExportImageOptions;
 use futures_util::TryStreamExt as _;
 use longshore_engine::EngineError;
 use longshore_protocol::features::Build;
@@ -20,20 +19,27 @@ use tokio_util::io::ReaderStream;
 use super::CHUNK_BYTES;
 use super::progress::Progress;
 use super::trust::as_written;
-use crate::api::{Api, errors, with_path};
+use crate::api::{Api, errors};
 
 /// The maximum length of the request's path and query. The HTTP client rejects URLs of 64 KiB or more.
 const PATH_BYTES_MAX: usize = 60_000;
 
 /// The path of the call, with its query.
-pub(super) fn path(reference: &str, build: &Build, file: &str, args: &BTreeMap<String, String>) -> String {
+pub(super) fn path(
+    reference: &str,
+    build: &Build,
+    file: &str,
+    args: &BTreeMap<String, String>,
+    extra: Option<(&str, String)>,
+) -> String {
     let args = serde_json::to_string(args).expect("a map of texts is JSON");
     let mut url = Url::parse("engine:/build").expect("it is an address");
     url.query_pairs_mut()
         .extend_pairs([("version", "2"), ("t", reference), ("dockerfile", file), ("buildargs", &args)])
         .append_pair("forcerm", "1") // or Podman keeps the container of an instruction that has failed
         .extend_pairs(build.no_cache.then_some(("nocache", "1")))
-        .extend_pairs(build.target.iter().map(|target| ("target", target)));
+        .extend_pairs(build.target.iter().map(|target| ("target", target)))
+        .extend_pairs(extra);
     format!("{}?{}", url.path(), url.query().unwrap_or_default())
 }
 
@@ -43,18 +49,15 @@ pub(super) async fn send(api: &Api, path: String, tar: File, lines: &mpsc::Sende
     if path.len() > PATH_BYTES_MAX {
         return Err(EngineError::BuildFailed { reason: "its `args` are too long".to_owned() });
     }
-    // bollard parses `BuildKit`'s response only with a feature that pulls in a gRPC stack. So we use another call that
-    // streams raw bytes, and rewrite its request into a build request.
+    // bollard parses `BuildKit`'s response only with a feature that pulls in a gRPC stack.
     let body = bollard::body_try_stream(ReaderStream::with_capacity(tokio::fs::File::from_std(tar), CHUNK_BYTES));
     let body = Mutex::new(Some(body));
     let path = format!("/v{}{path}", api.client().client_version());
-    let client = api.client().clone().with_request_modifier(move |request| {
-        let mut request = with_path(request, &path);
+    let mut answer = pin!(api.raw(path, move |mut request| {
         *request.method_mut() = Method::POST;
         request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/x-tar"));
         request.map(|empty| body.lock().take().unwrap_or(empty))
-    });
-    let mut answer = pin!(client.export_image("replaced", None::<ExportImageOptions>));
+    }));
     let mut unread = Vec::new();
     let mut progress = Progress::default();
     while let Some(chunk) = answer.try_next().await.map_err(|error| api.error("build", error))? {

@@ -168,10 +168,16 @@ pub(super) async fn look_up(api: &Api, container: &ContainerName, path: &Path) -
     // The API uses JSON and URLs, which cannot express a path that is not UTF-8. The path counts as missing, and is
     // replaced.
     let Some(name) = path.to_str() else { return Ok(Found::Nothing) };
-    let options = ContainerArchiveInfoOptionsBuilder::new().path(&format!("/{name}")).build();
+    let name = format!("/{name}");
+    let options = ContainerArchiveInfoOptionsBuilder::new().path(&name).build();
     let call = api.client().get_container_archive_info(container.as_str(), Some(options));
     let stat = match api.limited("stat", QUESTION, call).await {
         Ok(stat) => stat,
+        Err(EngineError::Refused { status: 404, .. }) if api.is_podman() => {
+            return Ok(Box::pin(api.dangling_link(container.as_str(), &name))
+                .await?
+                .map_or(Found::Nothing, Found::Link));
+        }
         Err(EngineError::Refused { status: 404, .. }) => return Ok(Found::Nothing),
         Err(error) => return Err(error),
     };

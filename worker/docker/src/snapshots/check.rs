@@ -5,7 +5,7 @@
 //! - The Engine writes sparse files in full. A commit that does not fit on its disk is refused before it fills the
 //!   disk.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use bollard::models::ContainerInspectResponse;
 use longshore_engine::{ContainerName, EngineError};
@@ -21,6 +21,9 @@ use crate::supervised::Supervisors;
 /// The storage driver that never creates files named `.wh.…` in a layer's directory, so any such file was written by a
 /// step. Other drivers use such files to mark deletions.
 const PLAIN_LAYERS: &str = "overlay2";
+
+/// Podman's storage driver. It marks deletions with such files only if it uses FUSE, and its name does not show that.
+const PODMANS_LAYERS: &str = "overlay";
 
 /// The result of checking a container before a commit, if the check has passed.
 pub(super) struct Checked {
@@ -39,11 +42,7 @@ pub(super) async fn check(
     container: &ContainerName,
     inspected: &ContainerInspectResponse,
 ) -> Result<Checked, EngineError> {
-    let seen = match plain_layer(inspected) {
-        Some(layer) => blocking(move || Some(Survey::of(&layer).ok()?.contents)).await,
-        None => None,
-    };
-    let (bytes, contents) = match seen.or_else(|| supervisors.contents(container)) {
+    let (bytes, contents) = match survey(inspected).await.or_else(|| supervisors.contents(container)) {
         Some(contents) => (Some(contents.bytes), contents),
         None => (None, changed(api, container).await?),
     };
@@ -51,11 +50,13 @@ pub(super) async fn check(
     Ok(Checked { note: assess(&contents)?, bytes, free: contents.free })
 }
 
-/// Returns the directory of the container's own layer, unless the storage driver might put `.wh.…` files of its own
-/// there.
-fn plain_layer(inspected: &ContainerInspectResponse) -> Option<PathBuf> {
-    let driver = inspected.graph_driver.as_ref()?;
-    (driver.name == PLAIN_LAYERS).then(|| layer_of(inspected)).flatten()
+/// Searches the directory of the container's own layer. Returns `None` if the worker cannot read it, or if the storage
+/// driver might have put `.wh.…` files of its own there.
+async fn survey(inspected: &ContainerInspectResponse) -> Option<Contents> {
+    let driver = inspected.graph_driver.as_ref()?.name.as_str();
+    let layer = layer_of(inspected).filter(|_| [PLAIN_LAYERS, PODMANS_LAYERS].contains(&driver))?;
+    let contents = blocking(move || Survey::of(&layer)).await.ok()?.contents;
+    (driver == PLAIN_LAYERS || contents.reserved.is_empty()).then_some(contents)
 }
 
 /// Asks the Engine for the container's changed files, if neither the worker nor the supervisor has searched them. The

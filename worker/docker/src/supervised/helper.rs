@@ -1,4 +1,4 @@
-//! A helper is a container with rights that the worker lacks. No step runs in it.
+//! A helper is a container that does what the worker cannot, and that never outlives it. No step runs in it.
 
 use std::io;
 use std::os::unix::net::UnixStream;
@@ -17,6 +17,7 @@ use longshore_supervisor::overlay::STORE_AT;
 use tokio::net::UnixListener;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
+use uuid::Uuid;
 
 use super::errors::{broken, disk};
 use super::files::Files;
@@ -57,10 +58,23 @@ const END: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy)]
 pub(super) enum Role {
+    /// `longshore.<worker>.init.<random>` is process 1 of a [namespace for processes](super::pid_namespace).
+    Init,
     /// `longshore.<worker>.route` changes the network namespaces whose sockets the worker passes to it.
     Router,
     /// `longshore.<worker>.mount` is the [mounter](super::mounter).
     Mounter,
+}
+
+impl Role {
+    pub(super) fn name(self, api: &Api) -> String {
+        let worker = api.worker();
+        match self {
+            Self::Init => format!("longshore.{worker}.init.{}", Uuid::new_v4().simple()),
+            Self::Router => format!("longshore.{worker}.route"),
+            Self::Mounter => format!("longshore.{worker}.mount"),
+        }
+    }
 }
 
 #[derive(Default)]
@@ -85,10 +99,11 @@ enum HelperState {
     Ended,
 }
 
-struct Running {
+/// A started helper, which exits when this value is dropped.
+pub(super) struct Running {
     listener: UnixListener,
     /// The helper's process id on the host.
-    pid: i32,
+    pub(super) pid: i32,
 }
 
 impl Helper {
@@ -124,11 +139,7 @@ impl Helper {
         role: Role,
         open: fn(UnixStream) -> io::Result<T>,
     ) -> Result<T, EngineError> {
-        let kind = match role {
-            Role::Router => "route",
-            Role::Mounter => "mount",
-        };
-        let name = self.name.get_or_init(|| format!("longshore.{}.{kind}", api.worker()));
+        let name = self.name.get_or_init(|| role.name(api));
         let mut state = self.state.lock().await;
         match &*state {
             HelperState::Running(running) => match running.accept().await.and_then(open) {
@@ -174,17 +185,8 @@ impl Helper {
         if matches!(std::mem::replace(&mut *state, HelperState::Ended), HelperState::Unstarted | HelperState::Ended) {
             return;
         }
-        let Some(name) = self.name.get().cloned() else { return };
-        // Wait for the helper to exit by itself first, because Docker 20.10 fails to kill a container that is just
-        // ending.
-        let options = WaitContainerOptionsBuilder::new().condition("removed").build();
-        drop(timeout(END, api.client().wait_container(&name, Some(options)).next()).await);
-        if let Err(error) = containers::remove(api, &name).await {
-            tracing::warn!(container = name, %error, "cannot remove the helper container");
-        }
-        let files = Arc::clone(files);
-        if let Err(error) = blocking(move || files.remove_dir(&name)).await {
-            tracing::debug!(%error, "cannot remove the directory of the helper container");
+        if let Some(name) = self.name.get() {
+            remove(api, files, name.clone()).await;
         }
     }
 }
@@ -209,7 +211,7 @@ impl Running {
     }
 }
 
-async fn start(api: &Api, files: &Arc<Files>, name: &str, role: Role) -> Result<Running, EngineError> {
+pub(super) async fn start(api: &Api, files: &Arc<Files>, name: &str, role: Role) -> Result<Running, EngineError> {
     // Remove any earlier helper container, which might still be ending or might never have started.
     containers::remove(api, name).await?;
     ensure_empty_image(api).await?;
@@ -221,6 +223,20 @@ async fn start(api: &Api, files: &Arc<Files>, name: &str, role: Role) -> Result<
     let pid = api.inspect(name).await?.state.and_then(|state| i32::try_from(state.pid?).ok());
     let pid = pid.filter(|pid| *pid > 0).ok_or_else(|| broken(name, "it ended at once"))?;
     Ok(Running { listener, pid })
+}
+
+/// Removes a helper whose socket was closed.
+pub(super) async fn remove(api: &Api, files: &Arc<Files>, name: String) {
+    // Wait for the helper to exit by itself first, because Docker 20.10 fails to kill a container that is just ending.
+    let options = WaitContainerOptionsBuilder::new().condition("removed").build();
+    drop(timeout(END, api.client().wait_container(&name, Some(options)).next()).await);
+    if let Err(error) = containers::remove(api, &name).await {
+        tracing::warn!(container = name, %error, "cannot remove the helper container");
+    }
+    let files = Arc::clone(files);
+    if let Err(error) = blocking(move || files.remove_dir(&name)).await {
+        tracing::debug!(%error, "cannot remove the directory of the helper container");
+    }
 }
 
 /// Mounts the store of layers. The Engine creates the volume if it is missing.
@@ -238,6 +254,10 @@ fn body(own: &Path, role: Role) -> ContainerCreateBody {
     let mut mounts = vec![containers::read_only_bind(own, MOUNTED_AT)];
     let mut host = containers::host_config(&Resources::default());
     let capabilities = match role {
+        Role::Init => {
+            // The processes in its namespace can see it, so it must have no right that they lack.
+            Vec::new()
+        }
         Role::Router => vec!["NET_ADMIN"],
         Role::Mounter => {
             mounts.push(store_at(STORE_AT));

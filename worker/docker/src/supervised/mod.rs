@@ -9,7 +9,7 @@
 //! 5. [`link`] talks to one supervisor, which has come through its [`door`];
 //! 6. [`routing`] leads a container's connections to the worker, through sockets from its [`opener`].
 //!
-//! Services and builds use the same binary as a [`wrapper`].
+//! Services and builds use the same binary as a [`wrapper`]. A build on Podman runs in a [`pid_namespace`].
 
 mod adopt;
 mod clean;
@@ -25,6 +25,7 @@ mod limits;
 mod link;
 mod mounter;
 mod opener;
+mod pid_namespace;
 mod reset;
 mod roots;
 mod routing;
@@ -35,6 +36,7 @@ mod supervisors;
 mod wrapper;
 
 pub(crate) use self::helper::{BASES, STORE_VOLUME};
+pub(crate) use self::pid_namespace::PidNamespace;
 pub(crate) use self::roots::{FirstRoot, Rooted};
 pub(crate) use self::start::MOUNTED_AT;
 pub(crate) use self::supervisors::{Directories, Supervisors, volumes_of};

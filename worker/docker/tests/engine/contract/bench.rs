@@ -99,6 +99,20 @@ impl<E: Engine> Bench<E> {
         &self.engine
     }
 
+    /// What the Engine has of this worker.
+    pub async fn left(&self) -> Vec<String> {
+        (self.kit.left_of)(self.duty.worker.clone()).await
+    }
+
+    pub async fn is_podman(&self) -> bool {
+        self.engine.info().await.unwrap().version.starts_with("Podman")
+    }
+
+    /// Whether commands run on Podman without a supervisor, and so see what they would under `podman run`.
+    pub async fn is_direct_on_podman(&self) -> bool {
+        self.duty.direct && self.is_podman().await
+    }
+
     pub fn fence(&self) -> Fence {
         let used = self.used.fetch_add(1, Ordering::Relaxed).to_string();
         let execution = ExecutionId::of_step(RunId::new(), &used.as_str().into());
@@ -258,7 +272,7 @@ impl<E: Engine> Bench<E> {
         assert_eq!(self.containers().await, []);
         assert_eq!(self.snapshots().await, []);
         self.engine.end().await;
-        assert_eq!((self.kit.left_of)(self.duty.worker.clone()).await, Vec::<String>::new());
+        assert_eq!(self.left().await, Vec::<String>::new());
     }
 }
 

@@ -312,10 +312,11 @@ async fn a_step_that_is_not_root_opens_its_streams_by_name() {
         let ran = bench.run(&spec).await;
         assert_eq!((ran.stdout.as_slice(), ran.stderr.as_slice()), (&b"both\nout\n"[..], &b"both\n"[..]), "{ran:?}");
         // The command's stdout and stderr belong to the step's user. Another user can write to them, but not open them
-        // again.
+        // again. Podman lets every user open them.
+        let expected = if bench.is_direct_on_podman().await { "heard\nx\n" } else { "heard\nno\n" };
         let ran =
             bench.run_script("su -s /bin/sh tester -c 'echo heard; echo x 2>/dev/null > /dev/stdout' || echo no").await;
-        assert_eq!(ran.text(), "heard\nno\n", "{ran:?}");
+        assert_eq!(ran.text(), expected, "{ran:?}");
         bench.clean().await;
     }
 }

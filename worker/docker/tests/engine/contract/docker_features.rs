@@ -155,7 +155,7 @@ async fn builds_of_two_scopes_share_no_cache_directory() {
     host_caches::build(&bench, &with_trigger, &format!("FROM {IMAGE}\nONBUILD {run}")).await.0.unwrap();
     let direct = format!("FROM {IMAGE}\n{run}");
     let inherited = format!("FROM {}\n", with_trigger.reference(tenant));
-    let is_podman = bench.engine.info().await.unwrap().version.starts_with("Podman");
+    let is_podman = bench.is_podman().await;
     for (scope, dockerfile) in [&direct, &direct, &inherited, &inherited].into_iter().enumerate() {
         let args = [("BUILDKIT_CACHE_MOUNT_NS".to_owned(), scope.to_string())].into();
         let scoped = Build { args, no_cache: true, ..host_caches::description() };
@@ -227,7 +227,47 @@ async fn a_build_that_is_dropped_leaves_no_process() {
     // Poll, because the Engine sends no event when a build's process ends.
     let ended = poll(Duration::from_millis(50), || async { !is_running() }).await;
     assert!(ended, "the Engine does not end the build's command");
+    let has_init = || async { bench.left().await.iter().any(|it| it.contains(".init.")) };
+    assert!(poll(Duration::from_millis(50), || async { !has_init().await }).await, "the build's helper stays");
     bench.clean().await;
+}
+
+/// On Podman the instructions of a build share a namespace for processes, which must not show.
+#[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
+async fn a_builds_instruction_has_its_orphans_reaped_and_leaves_none_to_the_next() {
+    let bench = supervised().await;
+    let build = Build { no_cache: true, ..host_caches::description() };
+    let dockerfile = format!(
+        "FROM {IMAGE}\n\
+         RUN (setsid sleep 600 >/dev/null 2>&1 &); until pidof sleep; do usleep 1000; done\n\
+         RUN ! pidof sleep\n\
+         RUN (true & echo $! >/orphan); timeout 20 sh -c 'while [ -e /proc/$(cat /orphan) ]; do usleep 1000; done'; exit $?\n"
+    );
+    let (built, progress) = host_caches::build(&bench, &build, &dockerfile).await;
+    assert!(built.is_ok(), "{built:?}: {progress}");
+    bench.engine.remove_host_cache(&HostCache::Image(build.reference(bench.duty.worker.as_str()))).await.unwrap();
+    bench.clean().await;
+}
+
+#[tokio::test]
+#[ignore = "long: an edge case of a real Engine"]
+async fn a_build_does_not_get_the_hosts_network() {
+    for bench in in_both_ways().await {
+        let build = Build { no_cache: true, ..host_caches::description() };
+        let asks = format!("FROM {IMAGE}\nRUN --network=host true\n");
+        let refused = host_caches::build(&bench, &build, &asks).await.0;
+        assert!(
+            matches!(&refused, Err(EngineError::BuildFailed { reason }) if reason.contains("network")),
+            "{refused:?}"
+        );
+        // The Engine's own network has no `eth0`.
+        let looks = format!("FROM {IMAGE}\nRUN cat /proc/net/dev; grep -q eth0: /proc/net/dev\n");
+        let (built, progress) = host_caches::build(&bench, &build, &looks).await;
+        assert!(built.is_ok(), "{built:?}: {progress}");
+        bench.engine.remove_host_cache(&HostCache::Image(build.reference(bench.duty.worker.as_str()))).await.unwrap();
+        bench.clean().await;
+    }
 }
 
 /// Whether the command line of a process on this host has this text.

@@ -50,10 +50,10 @@ pub async fn nothing_is_injected_outside_the_target<E: Engine>(bench: Bench<E>) 
 }
 
 pub async fn links_of_the_container_are_followed_and_stay<E: Engine>(bench: Bench<E>) {
-    let spec = bench.spec("cat /real/kept /real/tool /real/sub/x");
+    let spec = bench.spec("cat /real/kept /real/tool /real/sub/x /missing/x");
     bench.create(&spec).await;
     let mut builder = tar::Builder::new(Vec::new());
-    for (name, to) in [("alias", "real"), ("up", "../outside")] {
+    for (name, to) in [("alias", "real"), ("dangling", "missing"), ("up", "../outside")] {
         let mut header = tar::Header::new_gnu();
         header.set_entry_type(tar::EntryType::Symlink);
         header.set_mode(0o777);
@@ -67,13 +67,19 @@ pub async fn links_of_the_container_are_followed_and_stay<E: Engine>(bench: Benc
         bench.engine.inject(&spec.name, None, "/", Cursor::new(tar)).await.unwrap();
     }
     bench.engine.inject(&spec.name, None, "/alias/sub", Cursor::new(tar_of(&[("x", "sub\n")]))).await.unwrap();
+    bench.engine.inject(&spec.name, None, "/dangling", Cursor::new(tar_of(&[("x", "made\n")]))).await.unwrap();
     for (target, entry) in [("/", "up/x"), ("/up", "x")] {
-        let tar = Cursor::new(tar_of(&[(entry, "x")]));
-        let error = bench.engine.inject(&spec.name, None, target, tar).await.unwrap_err();
+        let injected = bench.engine.inject(&spec.name, None, target, Cursor::new(tar_of(&[(entry, "x")]))).await;
+        // Podman reports where a link leads inside the container, where the parent of the root is the root.
+        if bench.is_direct_on_podman().await {
+            injected.unwrap();
+            continue;
+        }
+        let error = injected.unwrap_err();
         assert_eq!(error.class(), ErrorClass::Request, "{error:?}");
         assert!(error.to_string().contains("/up leads out"), "{error}");
     }
-    assert_eq!(read(bench.start(&spec).await).await.text(), "kept\ntool\nsub\n");
+    assert_eq!(read(bench.start(&spec).await).await.text(), "kept\ntool\nsub\nmade\n");
     bench.clean().await;
 }
 

@@ -142,7 +142,9 @@ pub async fn a_containers_own_paths_are_not_committed<E: Engine>(bench: Bench<E>
     let snapshot = bench.snapshot();
     bench.engine.commit(&spec.name, &snapshot).await.unwrap();
     let child = bench.spec_on(snapshot.as_str(), SHOW_OWN_PATHS);
-    assert_eq!(bench.run(&child).await.text(), "image\nkept\n");
+    // Podman mounts no `/etc/resolv.conf` into a container without a network, so there it is an ordinary file.
+    let resolver = if bench.is_direct_on_podman().await { "own\n" } else { "" };
+    assert_eq!(bench.run(&child).await.text(), format!("{resolver}image\nkept\n"));
     bench.clean().await;
 }
 
