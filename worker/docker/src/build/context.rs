@@ -25,7 +25,7 @@ pub(super) struct Context {
     /// The parsed Dockerfile, or `None` if it is missing. Reporting a missing Dockerfile is left to the Engine.
     pub(super) dockerfile: Option<Dockerfile>,
     /// Whether the Engine can use the Dockerfile that the tar already has.
-    is_as_packed: bool,
+    pub(super) is_as_packed: bool,
     /// The images that the Dockerfile names.
     pub(super) bases: Vec<String>,
 }

@@ -73,7 +73,7 @@ impl Builds {
         let description = build.clone();
         let parents = parents.clone();
         let prepared = blocking(move || Context::read(tar, description, &parents));
-        let context = prepared.await.map_err(|error| disk(&error))?;
+        let mut context = prepared.await.map_err(|error| disk(&error))?;
 
         // A failed pull is not fatal yet, because the image might belong to a stage that is not built.
         let mut pull_failed = None;
@@ -91,7 +91,7 @@ impl Builds {
         }
         let mut processes = None;
         if self.api.is_podman() {
-            Box::pin(buildah::check(&self.api, build, &context)).await?;
+            Box::pin(buildah::prepare(&self.api, build, &mut context)).await?;
             processes = supervisors.pid_namespace().await?;
         }
         let trust = match supervisors.trust_wrapper() {

@@ -43,8 +43,8 @@ pub(super) fn path(
     format!("{}?{}", url.path(), url.query().unwrap_or_default())
 }
 
-/// Sends the build request, and forwards its progress to `lines` until the build has ended. There is no timeout: the
-/// Engine cancels the build when this future is dropped.
+/// Sends the build request, and forwards its progress to `lines` until the build has ended. There is no timeout:
+/// Docker cancels the build when this future is dropped, and on Podman the caller ends the build's processes.
 pub(super) async fn send(api: &Api, path: String, tar: File, lines: &mpsc::Sender<String>) -> Result<(), EngineError> {
     if path.len() > PATH_BYTES_MAX {
         return Err(EngineError::BuildFailed { reason: "its `args` are too long".to_owned() });

@@ -22,7 +22,7 @@ use crate::supervised::Supervisors;
 /// step. Other drivers use such files to mark deletions.
 const PLAIN_LAYERS: &str = "overlay2";
 
-/// Podman's storage driver. It marks deletions with such files only if it uses FUSE, and its name does not show that.
+/// Podman's storage driver. It marks deletions with files named `.wh.…` if it uses FUSE, which its name does not show.
 const PODMANS_LAYERS: &str = "overlay";
 
 /// The result of checking a container before a commit, if the check has passed.

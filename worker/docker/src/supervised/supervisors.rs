@@ -16,6 +16,7 @@ use longshore_supervisor::overlay::{Overlay, Root};
 use longshore_supervisor::wire::Contents;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::OnceCell;
+use tokio_util::task::TaskTracker;
 
 use super::errors::broken;
 use super::files::Files;
@@ -38,6 +39,8 @@ pub(crate) struct Supervisors {
     pub(super) ipv6: Arc<Ipv6>,
     pub(super) mounter: Mounter,
     pub(super) router: Helper,
+    /// The tasks that each keep the helper of one [`PidNamespace`](super::PidNamespace).
+    pub(super) pid_namespaces: TaskTracker,
     pub(super) roots: Roots,
     /// Whether routing a network namespace has ever worked in this process.
     pub(super) has_routed: AtomicBool,
@@ -140,6 +143,7 @@ impl Supervisors {
             ipv6,
             mounter: Mounter::default(),
             router: Helper::default(),
+            pid_namespaces: TaskTracker::new(),
             roots: Roots::default(),
             has_routed: AtomicBool::new(false),
 
@@ -311,6 +315,7 @@ impl Supervisors {
         if let Ok(begun) = self.begun() {
             self.router.end(&self.api, &begun.files).await;
         }
+        self.end_pid_namespaces().await;
         self.end_mounter().await;
     }
 

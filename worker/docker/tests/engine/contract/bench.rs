@@ -99,11 +99,6 @@ impl<E: Engine> Bench<E> {
         &self.engine
     }
 
-    /// What the Engine has of this worker.
-    pub async fn left(&self) -> Vec<String> {
-        (self.kit.left_of)(self.duty.worker.clone()).await
-    }
-
     pub async fn is_podman(&self) -> bool {
         self.engine.info().await.unwrap().version.starts_with("Podman")
     }
@@ -272,7 +267,7 @@ impl<E: Engine> Bench<E> {
         assert_eq!(self.containers().await, []);
         assert_eq!(self.snapshots().await, []);
         self.engine.end().await;
-        assert_eq!(self.left().await, Vec::<String>::new());
+        assert_eq!((self.kit.left_of)(self.duty.worker.clone()).await, Vec::<String>::new());
     }
 }
 

@@ -152,7 +152,7 @@ async fn builds_of_two_scopes_share_no_cache_directory() {
     let tenant = bench.duty.worker.as_str();
     let run = format!("RUN --mount=type=cache,id={tenant},target=/c mkdir /c/first\n");
     let with_trigger = host_caches::description();
-    host_caches::build(&bench, &with_trigger, &format!("FROM {IMAGE}\nONBUILD {run}")).await.0.unwrap();
+    host_caches::build(&bench, &with_trigger, &format!("FROM {IMAGE}\nonbuild {run}")).await.0.unwrap();
     let direct = format!("FROM {IMAGE}\n{run}");
     let inherited = format!("FROM {}\n", with_trigger.reference(tenant));
     let is_podman = bench.is_podman().await;
@@ -227,8 +227,6 @@ async fn a_build_that_is_dropped_leaves_no_process() {
     // Poll, because the Engine sends no event when a build's process ends.
     let ended = poll(Duration::from_millis(50), || async { !is_running() }).await;
     assert!(ended, "the Engine does not end the build's command");
-    let has_init = || async { bench.left().await.iter().any(|it| it.contains(".init.")) };
-    assert!(poll(Duration::from_millis(50), || async { !has_init().await }).await, "the build's helper stays");
     bench.clean().await;
 }
 
