@@ -20,7 +20,7 @@ use super::quota::Quota;
 /// too.
 const CONCURRENT_MAX: usize = 32;
 
-/// The windows of the rate limits, plus a margin for latency, because the Git host counts requests on arrival.
+/// The windows of the rate limits, plus a margin for a request that arrives after we have given up on it.
 const MINUTE: Duration = Duration::from_secs(65);
 const HOUR: Duration = Duration::from_secs(3605);
 
@@ -92,6 +92,16 @@ struct Pause {
     refusals: u32,
 }
 
+/// Allows one request. The Git host counts a request when it arrives, which may be at any time until its response. So
+/// the request is counted anew when this value is dropped.
+pub(super) struct Permit<'a> {
+    usage: &'a Mutex<Usage>,
+    sent_at: Instant,
+    points: u32,
+    is_content: bool,
+    _concurrent: SemaphorePermit<'a>,
+}
+
 /// One repository's share of an account's rate limit, reserved for its polls. Dropping the `Poller` releases the share.
 pub(super) struct Poller {
     budget: Arc<Budget>,
@@ -129,7 +139,7 @@ impl Budget {
         purpose: Purpose,
         points: u32,
         per_minute: Option<u32>,
-    ) -> Result<SemaphorePermit<'_>, ForgeError> {
+    ) -> Result<Permit<'_>, ForgeError> {
         let is_content = purpose == Purpose::Content && per_minute.is_some();
         loop {
             // Content waits for its own limit without a turn, so that it does not hold up other requests.
@@ -141,15 +151,19 @@ impl Budget {
             let permit = self.concurrent.acquire().await.expect("nobody closes the semaphore");
             let _turn = self.turn.lock().await;
             let room = per_minute.map_or(usize::MAX, |limit| limit.saturating_sub(points) as usize);
-            let wait = self.usage.lock().points.until_at_most(room, MINUTE);
-            if !wait.is_zero() {
+            let until_room = || self.usage.lock().points.until_at_most(room, MINUTE);
+            // A response that arrives meanwhile makes the wait longer.
+            while let wait = until_room()
+                && !wait.is_zero()
+            {
                 sleep(wait).await;
             }
             let mut usage = self.usage.lock();
             if usage.wait_before(is_content)?.is_zero() {
-                usage.points.add(points, MINUTE);
-                usage.content.add(is_content.into(), HOUR);
-                return Ok(permit);
+                let sent_at = Instant::now();
+                usage.points.add(sent_at, points, MINUTE);
+                usage.content.add(sent_at, is_content.into(), HOUR);
+                return Ok(Permit { usage: &self.usage, sent_at, points, is_content, _concurrent: permit });
             }
         }
     }
@@ -201,6 +215,14 @@ impl Budget {
     }
 }
 
+impl Drop for Permit<'_> {
+    fn drop(&mut self) {
+        let mut usage = self.usage.lock();
+        usage.points.move_to_now(self.sent_at, self.points, MINUTE);
+        usage.content.move_to_now(self.sent_at, self.is_content.into(), HOUR);
+    }
+}
+
 impl Usage {
     /// How long a request must wait for the minute's limit on content. Fails if it would have to wait for a pause or
     /// for an hourly limit.
@@ -221,10 +243,17 @@ impl Usage {
 
 impl Window {
     /// Adds events, and forgets those that are older than `kept`.
-    fn add(&mut self, count: u32, kept: Duration) {
-        let now = Instant::now();
+    fn add(&mut self, now: Instant, count: u32, kept: Duration) {
         self.0.drain(..self.0.partition_point(|at| *at + kept <= now));
         self.0.extend((0..count).map(|_| now));
+    }
+
+    /// Makes events that were added at `then` count as new, even if they were forgotten.
+    fn move_to_now(&mut self, then: Instant, count: u32, kept: Duration) {
+        let first = self.0.partition_point(|at| *at < then);
+        let found = self.0.range(first..).take(count as usize).take_while(|at| **at == then).count();
+        self.0.drain(first..first + found);
+        self.add(Instant::now(), count, kept);
     }
 
     /// How long it takes until at most `count` events are younger than `age`.

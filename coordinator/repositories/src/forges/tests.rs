@@ -28,6 +28,22 @@ async fn a_request_waits_until_its_points_fit_into_the_minute() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_points_of_a_slow_request_count_once_and_from_its_response() {
+    let budget = Budget::default();
+    let start = Instant::now();
+    let slow = budget.spend(Purpose::Work, 5, Some(10)).await.unwrap();
+    let response = async {
+        tokio::time::sleep(Duration::from_secs(20)).await;
+        drop(slow);
+    };
+    let ((), next) = tokio::join!(response, budget.spend(Purpose::Work, 6, Some(10)));
+    drop(next.unwrap());
+    assert_eq!(start.elapsed().as_secs(), 85);
+    drop(budget.spend(Purpose::Work, 4, Some(10)).await.unwrap());
+    assert_eq!(start.elapsed().as_secs(), 85);
+}
+
+#[tokio::test(start_paused = true)]
 async fn at_most_32_requests_are_under_way() {
     let budget = Budget::default();
     let mut permits = Vec::new();
